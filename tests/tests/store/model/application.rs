@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 
 use super::case::{Case, HOUR};
-use super::reference::{State, UNIQUE_PREFIX};
+use super::reference::{Entry, State, UNIQUE_PREFIX};
 use super::unique::LONG_DELAY;
 
 #[derive(Clone, Copy, Debug)]
@@ -30,13 +30,18 @@ pub(super) struct JobChanges {
 impl Case<'_> {
     /// Sometimes changes random rows, most of which are waiting. Sets `locked_keys` if a claim can run before the transaction ends.
     pub(super) async fn begin_job_changes(&mut self) -> Option<JobChanges> {
-        if !self.changes_jobs || self.rng.random_bool(0.8) {
+        // Few rows hold their key with a retry or a snooze, and not for long.
+        let is_in_backoff = |entry: &Entry| entry.state == State::Waiting && !entry.delay_left;
+        let has_backoff = self.model.rows.values().any(is_in_backoff);
+        if !self.changes_jobs || self.rng.random_bool(if has_backoff { 0.5 } else { 0.8 }) {
             return None;
         }
+        let tries_only_backoffs = has_backoff && self.rng.random();
         let is_waiting = |state| matches!(state, State::Pending | State::Waiting);
         let (count, tries_any_row) = (self.rng.random_range(1..5), self.rng.random_bool(0.2));
         let rows = self.h.rows().await.into_iter();
         let rows = rows.filter(|row| tries_any_row || is_waiting(self.model.rows[&row.seq].state));
+        let rows = rows.filter(|row| !tries_only_backoffs || is_in_backoff(&self.model.rows[&row.seq]));
         let rows = rows.sample(&mut self.rng, count);
         let (mut transaction, mut changed) = (self.h.begin().await, Vec::new());
         for row in &rows {
