@@ -216,3 +216,11 @@ def test_a_wrong_password_or_a_missing_privilege_is_refused(mysql_source, work):
     for password, reason in [("wrong", "Access denied"), ("secret", "command denied")]:
         url = mysql_source.url.replace("root@", f"{user}:{password}@")
         assert_refused(work(mysql_source, source_url=url), reason)
+
+
+def test_a_relative_path_creates_no_second_store_in_another_directory(source, work, tmp_path):
+    add_job(source, "succeed")
+    assert work(source, "sqlite://store.db", once=True).wait() == 0
+    (tmp_path / "store.db").rename(tmp_path / "elsewhere.db")
+    assert_refused(work(source, "sqlite://store.db", once=True), "absolute path")
+    assert not (tmp_path / "store.db").exists()

@@ -36,6 +36,7 @@ pub use database::{
 pub use presence::{OtherStore, Presence};
 pub use readers::Readers;
 pub use source::{Source, SourceError};
+pub use used_tenant::has_been_read;
 
 /// Validates a source's URL without connecting, and returns its databases. For each new connection, a MySQL source gets its URL from
 /// `read_again`. The database in `store_url` is never a source.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use outbox_store::StoreError;
 use outbox_store::sources::SourceStore;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::database::{Catalog, for_each_source};
 use crate::protocol::lease::register;
@@ -13,6 +13,17 @@ use crate::source::INITIAL_TOKEN;
 
 /// A search takes this long only if very many tenants have never been read, as in a new installation.
 const MAX_SEARCH_DURATION: Duration = Duration::from_secs(5);
+
+/// Returns whether a store has read one of the sources, as far as a short search can tell.
+pub async fn has_been_read(catalog: &dyn Catalog) -> bool {
+    let search = async {
+        let names = catalog.names().await.unwrap_or_default();
+        let extents = for_each_source(catalog, names, |_, mut source| async move { source.extent().await });
+        let readers = extents.filter_map(async |(_, extent)| extent.ok()?.reader);
+        readers.any(async |reader| reader.token != INITIAL_TOKEN).await
+    };
+    timeout(MAX_SEARCH_DURATION, search).await.unwrap_or(false)
+}
 
 /// Searches for a tenant that has been read, and registers it if the store does not know it. This must precede the first turn,
 /// because a tenant that was never read shows no sign of a lost store.

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::secret::SecretUrl;
 use outbox_sources::{Catalog, SourceError, UrlReader, writers};
+use outbox_sqlite::file_of_url;
 
 use super::format::SourceOptions;
 use super::secrets;
@@ -82,6 +83,27 @@ impl ResolvedSource {
         let result = async { Ok(operation(&*catalog, catalog.names().await?).await) }.await;
         catalog.close().await;
         result
+    }
+
+    /// Fails if a client's process would create a second store, because it has started in another directory.
+    pub(crate) async fn require_same_directory(&self) -> Result<(), String> {
+        let is_missing = |path: &PathBuf| matches!(path.try_exists(), Ok(false));
+        let path = file_of_url(self.store_url.expose()).ok().filter(|_| self.writers.is_some());
+        let Some(path) = path.filter(|path| path.is_relative() && is_missing(path)) else { return Ok(()) };
+        let catalog = self.open().map_err(|error| error.to_string())?;
+        let has_been_read = outbox_sources::has_been_read(&*catalog).await;
+        catalog.close().await;
+        // Another worker may have created the store meanwhile.
+        if !has_been_read || !is_missing(&path) {
+            return Ok(());
+        }
+        Err(format!(
+            "the store {} does not exist, but the source {} has been read into another store, so jobs could run twice. A relative \
+             store.url depends on the working directory: write the absolute path of the existing store. If that store is lost, \
+             an absolute path creates a new one",
+            std::path::absolute(&path).unwrap_or(path).display(),
+            self.url
+        ))
     }
 
     /// Fails if the application enqueues to a database that the source does not include.

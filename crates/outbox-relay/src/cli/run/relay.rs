@@ -59,6 +59,9 @@ pub(crate) async fn run(
     let sinks = build_sinks(&settings)?;
     let worker_api = if once { None } else { bind_worker_api(&settings, owner.as_ref()).await? };
     let shutdown = owner.as_ref().map_or_else(signals::shutdown, |owner| Ok(owner.shutdown.clone()))?;
+    if let Some(source) = &settings.source {
+        Box::pin(source.require_same_directory()).await.map_err(ConfigError::from)?;
+    }
     let store = database::open_lazily(&settings).await?;
     if owner.is_some() {
         database::enable_wal(&settings, &*store).await?;

@@ -19,6 +19,9 @@ use crate::pipeline::Drains;
 /// A source that does not respond must not prevent a start.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The usual advice does not work here, because `outbox migrate up` does not know a client's configuration.
+const ABSENT: &str = "the database or its table outbox_tasks does not exist: check the URL, and create the tables with the client's `migrate`";
+
 /// The source of a process that reads one.
 pub(crate) struct SourceTask<'a> {
     source: &'a ResolvedSource,
@@ -80,10 +83,10 @@ impl<'a> SourceTask<'a> {
                 false => catalog.source("").try_privileges().await.map(drop),
             }
         };
-        if let Ok(Err(error @ (SourceError::Absent(_) | SourceError::Denied(_)))) =
-            timeout(PROBE_TIMEOUT, probe).await
-        {
-            return Err(self.source.error(&error).to_string());
+        match timeout(PROBE_TIMEOUT, probe).await {
+            Ok(Err(SourceError::Absent(_))) => return Err(self.source.error(&ABSENT).to_string()),
+            Ok(Err(denied @ SourceError::Denied(_))) => return Err(self.source.error(&denied).to_string()),
+            _ => {}
         }
         self.source.require_writers_included(catalog).await?;
         presence.check().await.map_err(|other_store| self.source.error(&other_store).to_string())
