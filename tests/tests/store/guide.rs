@@ -31,7 +31,8 @@ fn consumer_blocks(engine: Engine) -> impl Iterator<Item = &'static str> {
         Engine::Postgres => "-- SQLite",
         Engine::Sqlite => "-- PostgreSQL",
     };
-    sql_blocks(CONSUMER_GUIDE).filter(move |block| !block.starts_with(other_engine))
+    sql_blocks(CONSUMER_GUIDE)
+        .filter(move |block| !block.starts_with(other_engine) && !block.starts_with("-- MySQL"))
 }
 
 async fn created(db: &mut sqlx::PgConnection) -> Enqueued {
