@@ -122,7 +122,7 @@ impl ResolvedSource {
         Err(format!(
             "the database {first:?}{others} has the table outbox_tasks, but the source {} does not include it, so its events and \
              jobs would never be read. Set source.url to that database, or to a pattern that matches it on its server. If the \
-             application does not enqueue there, drop that table and outbox_reader",
+             application does not enqueue there and that table is empty, drop it and outbox_reader",
             self.url
         ))
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use outbox_store::StoreError;
 use outbox_store::sources::{Batch, SourceState, SourceStore};
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::{Interruption, Protocol, Session, agrees, new_token};
 use crate::schema::not_migrated;
@@ -13,6 +13,9 @@ use crate::source::{Extent, INITIAL_TOKEN, ReaderRow, SourceError};
 
 pub(crate) const LEASE_DURATION: Duration = Duration::from_secs(15);
 pub(crate) const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+
+const WAITING: &str =
+    "the source and this store do not match; waiting in case the last reader still uses another store";
 
 /// Keeps the holder within its column, even with the longest name of a tenant.
 const MAX_PROCESS_NAME_BYTES: usize = 180;
@@ -129,7 +132,7 @@ impl Protocol<'_> {
             .map(|holder| split(holder).0.to_owned())
     }
 
-    /// Stands by while another store may be alive. Nobody renews the lease of an empty table, so its expiry does not show that.
+    /// Stands by while another store may be alive. Readers do not renew the lease of an empty table, so its expiry does not show that.
     fn wait_for_other_store(
         &mut self,
         state: Option<SourceState>,
@@ -144,14 +147,12 @@ impl Protocol<'_> {
         let Some(holder) = self.other_holder(reader) else { return Ok(()) };
         // A living store renews its lease within this time, even if all rows are held.
         let wait = LEASE_DURATION + self.sweep_interval;
-        // A busy process of this store can change the token twice between the two reads.
-        if earlier.is_none() && (state.is_none() || !reader.is_leased) {
-            warn!(
-                tenant = self.tenant(),
-                holder,
-                seconds = wait.as_secs(),
-                "the source and this store do not match; waiting in case the last reader still uses another store"
-            );
+        let (tenant, seconds) = (self.tenant(), wait.as_secs());
+        match earlier {
+            Some(_) => {}
+            // A busy process of this store can change the token twice between the two reads.
+            None if state.is_some() && reader.is_leased => info!(tenant, holder, seconds, "{WAITING}"),
+            None => warn!(tenant, holder, seconds, "{WAITING}"),
         }
         let is_unchanged = |earlier: &OtherStore| {
             let signs = |reader: &ReaderRow| (reader.token, reader.holder.clone(), reader.lease_until);
