@@ -4,9 +4,9 @@
 mod faults;
 mod jobs;
 mod memory;
-mod mysql;
 mod protocol;
 mod repairs;
 mod schedules;
+mod sources;
 mod stalls;
 mod tenants;

@@ -1,20 +1,20 @@
 //! Soak tests for a MySQL source, and for patterns of MySQL databases and SQLite files. The integrations run the same scenario briefly, with a fixed seed.
 
-#[path = "../../integrations/mysql/chaos.rs"]
+#[path = "../../integrations/sources/chaos.rs"]
 mod chaos;
 #[allow(dead_code, reason = "the integrations use the rest")]
-#[path = "../../integrations/mysql/setup.rs"]
-mod setup;
+#[path = "../../integrations/sources/kinds.rs"]
+mod kinds;
 #[allow(dead_code, reason = "the integrations use the rest")]
-#[path = "../../integrations/mysql/sources.rs"]
-mod sources;
-#[path = "../../integrations/mysql/writers.rs"]
+#[path = "../../integrations/sources/setup.rs"]
+mod setup;
+#[path = "../../integrations/sources/writers.rs"]
 mod writers;
 
 use anyhow::Result;
 use outbox_tests::fixture::Engine;
 
-use self::sources::{Kind, on_each};
+use self::kinds::{Kind, on_each};
 use crate::faults::plan::soak_duration_or;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,8 +10,8 @@ use outbox_tests::http::{TOKEN_FILE, free_address, get, scrape};
 use outbox_tests::process::Relay;
 use serde_json::Value;
 
+use super::kinds::{all_kinds, on_each};
 use super::setup::{PASSWORD, Setup, stop, until};
-use super::sources::{all_kinds, on_each};
 
 const CODE: &str = "source-stalled";
 const NO_READER: &str = "No running process";

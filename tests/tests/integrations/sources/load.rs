@@ -12,8 +12,8 @@ use outbox_tests::mysql::{self, MySql};
 use outbox_tests::{HANG_TIMEOUT, is_long_run, seed};
 
 use super::chaos;
+use super::kinds::{Kind, Session, all_kinds, on_each};
 use super::setup::{Setup, insert, until, until_within};
-use super::sources::{Kind, Session, all_kinds, on_each};
 use super::writers::{self, Writers};
 
 const BULK_QUEUE: &str = "[queues.bulk]\nsink = \"null\"";

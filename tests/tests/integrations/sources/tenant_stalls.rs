@@ -10,8 +10,8 @@ use outbox_tests::mysql;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use super::kinds::{Kind, on_each, patterns};
 use super::setup::{Setup, insert, stop, until};
-use super::sources::{Kind, on_each, patterns};
 use super::stalls::{Monitored, reasons, until_healthy};
 use super::tenants::script;
 

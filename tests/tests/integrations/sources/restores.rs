@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::Engine;
 
+use super::kinds::{Kind, all_kinds, on_each, patterns};
 use super::setup::{Setup, source_seq, stop};
-use super::sources::{Kind, all_kinds, on_each, patterns};
 
 const RUN_ONCE: &[&str] = &["run", "--once"];
 

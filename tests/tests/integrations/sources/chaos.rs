@@ -18,8 +18,8 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::kinds::{Kind, Session};
 use super::setup::{Setup, source_seq, until};
-use super::sources::{Kind, Session};
 use super::writers::{self, Writers};
 
 /// The store deletes delivered events, so it cannot drop a second copy as a repeated id.

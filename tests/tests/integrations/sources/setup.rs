@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::sources::{Kind, Session, Source};
+use super::kinds::{Kind, Session, Source};
 
 /// The columns of a row, each with a SQL expression.
 pub(crate) type Columns<'a> = &'a [(&'a str, &'a str)];

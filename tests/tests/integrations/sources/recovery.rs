@@ -5,8 +5,8 @@ use outbox_sinks::scripted::Reply;
 use outbox_tests::fixture::Engine;
 use outbox_tests::mysql;
 
+use super::kinds::{all_kinds, on_each};
 use super::setup::{Setup, source_seq, stop, until};
-use super::sources::{all_kinds, on_each};
 
 const RUN_ONCE: &[&str] = &["run", "--once"];
 

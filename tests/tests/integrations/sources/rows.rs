@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::kinds::{Kind, Session, Source, all_kinds, on_each};
 use super::setup::{Columns, Setup, header, insert, source_seq};
-use super::sources::{Kind, Session, Source, all_kinds, on_each};
 
 /// Lets valid rows pass the invalid ones, which have the same key.
 const SKIP: &str = "on_failed = \"skip\"";

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 
+use super::kinds::{all_kinds, on_each};
 use super::setup::{Setup, insert, stop, until};
-use super::sources::{all_kinds, on_each};
 
 const TWO_TARGETS: &str = "[queues.slow]\nsink = \"null\"\n[queues.all.fan_out]\ndefault = true\nslow = true";
 

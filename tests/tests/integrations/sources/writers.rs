@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::kinds::{Kind, Session};
 use super::setup::{Setup, insert, source_seq};
-use super::sources::{Kind, Session};
 
 /// The sources share this many writers.
 const WRITERS: u64 = 4;

@@ -9,8 +9,8 @@ use outbox_tests::proxy::{Condition, Proxy};
 use outbox_tests::{HANG_TIMEOUT, postgres};
 use sqlx::{MySqlConnection, Row};
 
+use super::kinds::{Session, on_each, patterns};
 use super::setup::{Setup, source_seq, until, until_within};
-use super::sources::{Session, on_each, patterns};
 
 const MAX_SWITCHOVER_TIME: Duration = Duration::from_mins(1);
 

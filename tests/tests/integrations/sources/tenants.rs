@@ -11,8 +11,8 @@ use outbox_tests::mysql::{self, MySql};
 use outbox_tests::process::{Relay, outbox_bin};
 use serde_json::{Value, json};
 
+use super::kinds::{Kind, Session, Source, on_each, patterns};
 use super::setup::{Setup, exits, insert, until};
-use super::sources::{Kind, Session, Source, on_each, patterns};
 use super::stalls::until_healthy;
 
 const MIGRATE: &[&str] = &["migrate", "up"];

@@ -19,7 +19,7 @@ use processed_events::EventMeta;
 use sqlx::MySqlPool;
 use tokio::net::TcpListener;
 
-use crate::mysql::setup::Setup;
+use crate::sources::setup::Setup;
 
 const ORDERS: &str = include_str!("../../../../../examples/writers/orders-mysql.sql");
 

@@ -1,21 +1,19 @@
-//! Tests whole `outbox` processes with a source on a real server. That is MariaDB, unless `OUTBOX_TEST_MYSQL_BIN` selects MySQL.
+//! Tests whole `outbox` processes with sources on real servers and in SQLite files.
 
 mod chaos;
 mod commands;
-mod connections;
 mod crates;
 mod failover;
 mod fan_out;
 mod guide;
-mod key_ids;
+mod kinds;
 mod limit_overrides;
 mod load;
+mod mysql;
 mod recovery;
-mod released;
 mod restores;
 mod rows;
 mod setup;
-mod sources;
 mod stalls;
 mod tenant_stalls;
 mod tenants;

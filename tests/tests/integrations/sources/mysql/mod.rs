@@ -1,0 +1,5 @@
+//! Tests what only a MySQL source has. The server is MariaDB, unless `OUTBOX_TEST_MYSQL_BIN` selects MySQL.
+
+mod connections;
+mod key_ids;
+mod released;
