@@ -19,8 +19,8 @@ from sources import MySqlSource
 
 DOCS = ROOT / "docs"
 GUIDES = re.findall(r"- \[.*\]\((.*)\)", (DOCS / "SUMMARY.md").read_text().split("\n# Languages\n")[0])
-# The first two need a package or a cluster, the third has no commands, and a Rust test runs the fourth.
-NOT_RUN = ["install.md", "kubernetes.md", "comparison.md", "databases/mysql.md"]
+# The first two need a package or a cluster, and the third has no commands.
+NOT_RUN = ["install.md", "kubernetes.md", "comparison.md"]
 # The other pages for languages have tests of their own.
 PAGES = [page for page in GUIDES if page not in NOT_RUN]
 PAGES += ["jobs/http.md", "reference/security.md", "sinks/other.md"]

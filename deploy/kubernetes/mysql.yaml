@@ -1,4 +1,4 @@
-# Runs one relay for an application on MySQL or MariaDB, with a SQLite store on a persistent volume. See docs/databases/mysql.md.
+# Runs one relay for a source on MySQL, MariaDB or PostgreSQL, with a SQLite store on a persistent volume. See docs/reference/sources.md#kubernetes.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -4,7 +4,6 @@
 use Illuminate\Database\Capsule\Manager;
 use Illuminate\Support\Facades\DB;
 
-// docs: begin
 function placeOrder(string $orderId, int $totalCents): void
 {
     DB::transaction(function () use ($orderId, $totalCents) {
@@ -17,7 +16,6 @@ function placeOrder(string $orderId, int $totalCents): void
         ]);
     });
 }
-// docs: end
 
 // A Laravel application has this setup already. The file is from Debian's package php-illuminate-database.
 require 'Illuminate/Database/autoload.php';

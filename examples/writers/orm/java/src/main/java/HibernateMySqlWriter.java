@@ -40,13 +40,11 @@ public final class HibernateMySqlWriter {
         }
     }
 
-    // docs: begin
     static void changeTotal(EntityManager manager, String orderId, long totalCents) {
         manager.find(Order.class, orderId).totalCents = totalCents;
         manager.flush(); // The UPDATE locks the order before the event is inserted.
         manager.persist(new OutboxTask("Order", orderId, "TotalChanged", Map.of("total_cents", totalCents)));
     }
-    // docs: end
 
     public static void main(String[] arguments) {
         var configuration = new PersistenceConfiguration("shop")
