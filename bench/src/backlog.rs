@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use sqlx::{Connection, PgConnection};
 
 use crate::engine::{Database, Engine, Server, open_sqlite};
@@ -11,6 +11,11 @@ use crate::producers::Writer;
 use crate::workload::Workload;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The newest event is delivered last, so this reads one index entry and does not slow the drain.
+pub(crate) const NEWEST_UNSETTLED: &str = "
+SELECT seq FROM outbox_tasks WHERE settled_at IS NULL AND available_at IS NULL
+ORDER BY queue DESC, seq DESC LIMIT 1";
 
 const INSERT_PENDING_POSTGRES: &str = "
 INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload)
@@ -146,17 +151,25 @@ pub(crate) async fn wait_until_drained(
     url: &str,
     mut check: impl FnMut() -> Result<()>,
 ) -> Result<()> {
-    // The newest event is delivered last, so this reads one index entry and does not slow the drain.
-    let sql = "SELECT seq FROM outbox_tasks WHERE settled_at IS NULL AND available_at IS NULL \
-               ORDER BY queue DESC, seq DESC LIMIT 1";
     let mut db = Writer::connect(engine, url).await?;
     while match &mut db {
-        Writer::Postgres(db) => sqlx::query(sql).fetch_optional(db).await?.is_some(),
-        Writer::Sqlite(db) => sqlx::query(sql).fetch_optional(db).await?.is_some(),
+        Writer::Postgres(db) => sqlx::query(NEWEST_UNSETTLED).fetch_optional(db).await?.is_some(),
+        Writer::Sqlite(db) => sqlx::query(NEWEST_UNSETTLED).fetch_optional(db).await?.is_some(),
     } {
         check()?;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    Ok(())
+}
+
+/// Fails unless the store has exactly `expected` delivered events.
+pub(crate) async fn check_delivered(engine: Engine, url: &str, expected: u32) -> Result<()> {
+    let delivered =
+        count(engine, url, "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'").await?;
+    ensure!(
+        delivered == i64::from(expected),
+        "the store has {delivered} delivered events instead of {expected}"
+    );
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use outbox_tests::process::cpu_time;
+use outbox_tests::process::{Relay, cpu_time};
 use rustix::process::Pid;
 use sqlx::{Connection, PgConnection};
 
@@ -25,8 +25,8 @@ pub(crate) struct Cost {
     server: Option<ServerCost>,
     /// The broker's CPU time, in microseconds per event.
     broker_cpu: Option<f64>,
-    /// The MySQL server's CPU time, in microseconds per event.
-    pub(crate) mysql_cpu: Option<f64>,
+    /// The CPU time of the source's server, in microseconds per event.
+    pub(crate) source_cpu: Option<f64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +41,8 @@ struct ServerCost {
 pub(crate) struct Meter {
     start: Instant,
     client_cpu: Duration,
+    /// This process, and the children that may still run at the end.
+    clients: Vec<Pid>,
     server: Option<(Duration, i64)>,
     /// The broker's processes and their CPU time at the start of the measurement.
     broker: Option<(Vec<Pid>, Duration)>,
@@ -49,8 +51,14 @@ pub(crate) struct Meter {
 impl Meter {
     pub(crate) async fn start(server: &Server) -> Result<Self> {
         let used = server_usage(server).await?;
-        let client_cpu = cpu_time(&[rustix::process::getpid()])?;
-        Ok(Self { server: used, client_cpu, broker: None, start: Instant::now() })
+        let clients = vec![rustix::process::getpid()];
+        Ok(Self {
+            server: used,
+            client_cpu: cpu_time(&clients)?,
+            clients,
+            broker: None,
+            start: Instant::now(),
+        })
     }
 
     /// Includes the CPU time of the given broker processes in the measurement.
@@ -61,10 +69,16 @@ impl Meter {
         Ok(self)
     }
 
+    /// Includes children that were started after the meter, even if they still run at its end.
+    pub(crate) fn with_children(mut self, children: &[Relay]) -> Self {
+        self.clients.extend(children.iter().filter_map(|child| Pid::from_raw(child.pid().cast_signed())));
+        self
+    }
+
     /// Ends the measurement and returns the cost per event.
     pub(crate) async fn stop(self, server: &Server, events: u64) -> Result<Cost> {
         let elapsed = self.start.elapsed();
-        let client_cpu = cpu_time(&[rustix::process::getpid()])? - self.client_cpu;
+        let client_cpu = cpu_time(&self.clients)? - self.client_cpu;
         let broker_cpu = self.broker.map(|(pids, cpu)| anyhow::Ok(cpu_time(&pids)? - cpu)).transpose()?;
         let events = events as f64;
         let used =
@@ -77,7 +91,7 @@ impl Meter {
             client_cpu: client_cpu.as_secs_f64() * 1e6 / events,
             server: used,
             broker_cpu: broker_cpu.map(|cpu| cpu.as_secs_f64() * 1e6 / events),
-            mysql_cpu: None,
+            source_cpu: None,
         })
     }
 }
@@ -97,6 +111,20 @@ impl CpuTimes {
         Self(times.collect())
     }
 
+    /// Returns one total for `parent`, the children for whose id `keep` returns true, and those that have exited.
+    pub(crate) fn total_with_children(parent: i32, keep: impl Fn(i64) -> bool) -> Result<Self> {
+        loop {
+            let exited = exited_children_nanos(parent)?;
+            let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"))?;
+            let running = Self::read(&format!("{parent} {children}").split_whitespace().collect::<Vec<_>>());
+            // A child that exits between these reads would be left out.
+            if exited == exited_children_nanos(parent)? {
+                let total = exited + running.filter(keep).0.values().sum::<u64>();
+                return Ok(Self(HashMap::from([(parent.into(), total)])));
+            }
+        }
+    }
+
     /// Keeps the threads for whose id `keep` returns true.
     pub(crate) fn filter(mut self, keep: impl Fn(i64) -> bool) -> Self {
         self.0.retain(|&thread, _| keep(thread));
@@ -105,9 +133,18 @@ impl CpuTimes {
 
     /// Returns the time that the remaining threads have used, or `None` if there are none.
     pub(crate) fn seconds_since(&self, before: &Self) -> Option<f64> {
-        let used = self.0.iter().map(|(thread, time)| time - before.0.get(thread).unwrap_or(&0));
+        let used =
+            self.0.iter().map(|(thread, time)| time.saturating_sub(*before.0.get(thread).unwrap_or(&0)));
         (!self.0.is_empty()).then(|| Duration::from_nanos(used.sum()).as_secs_f64())
     }
+}
+
+/// Returns the sum of `cutime` and `cstime`, which have a resolution of 10 ms.
+fn exited_children_nanos(parent: i32) -> Result<u64> {
+    let stat = fs::read_to_string(format!("/proc/{parent}/stat"))?;
+    let (_, fields) = stat.rsplit_once(')').context("cannot parse /proc/PID/stat")?;
+    let ticks = fields.split_whitespace().skip(13).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
+    Ok(ticks * (1_000_000_000 / rustix::param::clock_ticks_per_second()))
 }
 
 /// Returns the ids of this process's running children.
@@ -141,9 +178,9 @@ pub(crate) fn database_cpu(costs: &[Cost]) -> Vec<f64> {
     costs.iter().filter_map(|cost| Some(cost.server?.cpu)).collect()
 }
 
-/// Returns the MySQL server's CPU time per event in each run, or nothing without `--mysql`.
-pub(crate) fn mysql_cpu(costs: &[Cost]) -> Vec<f64> {
-    costs.iter().filter_map(|cost| cost.mysql_cpu).collect()
+/// Returns the CPU time per event of the source's server in each run, or nothing without `--source`.
+pub(crate) fn source_cpu(costs: &[Cost]) -> Vec<f64> {
+    costs.iter().filter_map(|cost| cost.source_cpu).collect()
 }
 
 /// Adds the throughput and resource usage of one variant to the report.
@@ -152,7 +189,7 @@ pub(crate) fn describe(report: &mut Report, name: &str, costs: &[Cost]) {
     let client_cpu = costs.iter().map(|cost| cost.client_cpu).collect();
     report.line(format!("{name}: process CPU"), "µs/event", client_cpu);
     report.line(format!("{name}: database CPU"), "µs/event", database_cpu(costs));
-    report.line(format!("{name}: MySQL CPU"), "µs/event", mysql_cpu(costs));
+    report.line(format!("{name}: source CPU"), "µs/event", source_cpu(costs));
     let wal = costs.iter().filter_map(|cost| Some(cost.server?.wal)).collect();
     report.line(format!("{name}: WAL"), "bytes/event", wal);
     let broker_cpu = costs.iter().filter_map(|cost| cost.broker_cpu).collect();

@@ -6,18 +6,21 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
-use outbox_tests::mysql::MySql;
 use outbox_tests::process::Relay;
 use rustix::process::Pid;
 use serde_json::{Value, json};
 
-use crate::backlog::{add_unsampled_trace, fill, unsettled, wait_until_drained, with_retained_rows};
-use crate::cost::{Cost, Meter, children, database_cpu, describe, mysql_cpu, rates, table_stats};
+use crate::backlog::{
+    add_unsampled_trace, check_delivered, fill, unsettled, wait_until_drained, with_retained_rows,
+};
+use crate::cost::{Cost, Meter, children, database_cpu, describe, rates, source_cpu, table_stats};
 use crate::engine::{Database, Engine, Server};
 use crate::http_receiver::HttpReceiver;
 use crate::peers::Peer;
 use crate::producers::Writer;
+use crate::program::Program;
 use crate::report::Report;
 use crate::sinks::{self, Broker};
 use crate::source::{self, Source};
@@ -52,6 +55,7 @@ impl Published {
 pub(crate) struct Options {
     /// Whether to keep or delete delivered events.
     #[arg(long, value_enum, default_value_t = Published::Delete)]
+    #[arg(default_value_if("source", ArgPredicate::IsPresent, "keep"))]
     published: Published,
     /// Number of concurrent relays. Pass a comma-separated list to compare several counts.
     #[arg(long, value_delimiter = ',', default_value = "1")]
@@ -59,9 +63,9 @@ pub(crate) struct Options {
     /// Start the relays without --once, and stop the clock when the last event is settled.
     #[arg(long)]
     keep_running: bool,
-    /// Drain a source on MariaDB, or on MySQL if `OUTBOX_TEST_MYSQL_BIN` is set, until it is empty.
-    #[arg(long, conflicts_with_all = ["kept", "tracing", "peers"])]
-    mysql: bool,
+    /// Drain a source on this engine until it is empty. The store keeps the events, so that they can be counted.
+    #[arg(long, value_enum, conflicts_with_all = ["published", "kept", "tracing", "peers"])]
+    source: Option<source::Kind>,
     /// Measure only relays.
     #[arg(long, conflicts_with_all = ["sink", "peers"])]
     no_baselines: bool,
@@ -109,6 +113,10 @@ enum Variant {
     Textbook(u32),
     /// A typical polling loop on MySQL.
     MysqlPoller,
+    /// One relay that uses the application's PostgreSQL database as its store, instead of as a source.
+    Store,
+    /// `pg_recvlogical` with `pgoutput`.
+    LogReader,
     /// A third-party queue library.
     Peer(Peer),
 }
@@ -126,6 +134,8 @@ impl Variant {
             Self::SqlLoop(synchronous) => format!("SQL loop, synchronous = {synchronous}"),
             Self::Textbook(batch) => format!("textbook loop, batch {batch}"),
             Self::MysqlPoller => "textbook loop".to_owned(),
+            Self::Store => "store".to_owned(),
+            Self::LogReader => "log reader".to_owned(),
             Self::Peer(peer) => peer.name().to_owned(),
         }
     }
@@ -149,8 +159,11 @@ impl Variant {
         if options.sink.is_some() || options.http_delay.is_some() || options.tracing || options.no_baselines {
             return all;
         }
-        if options.mysql {
-            all.push(Self::MysqlPoller);
+        if let Some(kind) = options.source {
+            match kind {
+                source::Kind::Mysql => all.push(Self::MysqlPoller),
+                source::Kind::Postgres => all.extend([Self::Store, Self::LogReader]),
+            }
             return all;
         }
         all.push(Self::Statements);
@@ -178,7 +191,7 @@ struct Destination {
 struct Fixture {
     binary: PathBuf,
     server: Server,
-    mysql: Option<MySql>,
+    sources: Option<source::Servers>,
     work: Workload,
     published: Published,
     keep_running: bool,
@@ -198,8 +211,8 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     }
     let peers = options.peers.iter().map(|name| Peer::build(name)).collect::<Result<_>>()?;
     let server = Server::start(engine)?;
-    let mysql = options.mysql.then(source::start_server).transpose()?;
-    let databases = source::title(mysql.as_ref(), engine).await?;
+    let sources = options.source.map(|kind| source::Servers::start(kind, true)).transpose()?;
+    let databases = source::title(sources.as_ref(), engine).await?;
     let kept =
         if options.kept > 0 { Some(with_retained_rows(&server, &work, options.kept).await?) } else { None };
     let before = children()?;
@@ -222,7 +235,7 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     let mut fixture = Fixture {
         binary,
         server,
-        mysql,
+        sources,
         work,
         published,
         keep_running,
@@ -267,8 +280,8 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
 fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], clients: &[f64]) {
     let (name, relay) = (variants[0].name(), rates(&costs[0]));
     let (relay_cpu, mut roofline) = (database_cpu(&costs[0]), Vec::new());
-    let relay_mysql_cpu = mysql_cpu(&costs[0]);
-    for (variant, costs) in variants.iter().zip(costs).skip(1) {
+    let source_cpus: Vec<_> = costs.iter().map(|costs| source_cpu(costs)).collect();
+    for (index, (variant, costs)) in variants.iter().zip(costs).enumerate().skip(1) {
         let (other, rates) = (variant.name(), rates(costs));
         match variant {
             Variant::Relays(_) => {
@@ -283,8 +296,9 @@ fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], client
         if matches!(variant, Variant::OtherRelay(_)) {
             report.ratio(format!("{name} / {other}: database CPU"), &relay_cpu, &database_cpu(costs));
         }
-        if matches!(variant, Variant::OtherRelay(_) | Variant::MysqlPoller) {
-            report.ratio(format!("{name} / {other}: MySQL CPU"), &relay_mysql_cpu, &mysql_cpu(costs));
+        let compared_count = if matches!(variant, Variant::LogReader) { index } else { 1 };
+        for (compared, cpu) in variants.iter().zip(&source_cpus).take(compared_count) {
+            report.ratio(format!("{} / {other}: source CPU", compared.name()), cpu, &source_cpus[index]);
         }
         if variant.is_roofline() {
             roofline = if roofline.is_empty() {
@@ -343,14 +357,9 @@ impl Fixture {
             Variant::Textbook(batch) => {
                 textbook_round(server, &Workload { batch: Some(*batch), ..*work }).await?
             }
-            Variant::MysqlPoller => {
-                let mut source =
-                    Source::create(self.mysql.as_ref().context("MySQL was not started")?).await?;
-                source.create_textbook_table().await?;
-                let url = source.url.clone();
-                // The poller has no store, so leave out the figures of PostgreSQL.
-                self.drain_source(source, &Server::Sqlite, &source::poller()?, &[&url], 1).await?
-            }
+            Variant::MysqlPoller => self.drain_with_baseline(Program::Textbook).await?,
+            Variant::LogReader => self.drain_with_baseline(Program::LogReader).await?,
+            Variant::Store => self.drain_as_store().await?,
             Variant::Peer(peer) => peer.round(server, work).await?,
         };
         Ok((cost, None))
@@ -376,12 +385,14 @@ impl Fixture {
             let tracing = format!("[tracing]\nendpoint = \"http://127.0.0.1:{}\"\n", collector.port());
             std::fs::write(&config, std::fs::read_to_string(&config)? + &tracing)?;
         }
-        if let Some(mysql) = &self.mysql {
-            let source = Source::create(mysql).await?;
+        if self.sources.is_some() {
+            let mut source = self.create_source(Program::Outbox(binary)).await?;
             std::fs::write(&config, std::fs::read_to_string(&config)? + &source.config_text())?;
             migrate(binary, &config)?;
             let arguments = ["--config", &config.to_string_lossy(), "run"];
-            return self.drain_source(source, &self.server, binary, &arguments, relays).await;
+            let cost = self.drain_source(&mut source, &self.server, binary, &arguments, relays).await?;
+            check_delivered(self.server.engine(), &database.url, self.work.rows).await?;
+            return Ok(cost);
         }
         migrate(binary, &config)?;
         fill(self.server.engine(), &database.url, &self.work).await?;
@@ -400,10 +411,33 @@ impl Fixture {
         Ok(cost)
     }
 
-    /// Fills the source, and runs `count` processes of `program` until it is empty.
+    async fn create_source(&self, program: Program<'_>) -> Result<Source> {
+        Source::create(self.sources.as_ref().context("the source's server was not started")?, program).await
+    }
+
+    async fn drain_with_baseline(&self, program: Program<'_>) -> Result<Cost> {
+        let mut source = self.create_source(program).await?;
+        let (path, arguments) = source.prepare_baseline().await?;
+        let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+        // A baseline has no store, so leave out the figures of the store's server.
+        self.drain_source(&mut source, &Server::Sqlite, &path, &arguments, 1).await
+    }
+
+    async fn drain_as_store(&self) -> Result<Cost> {
+        let mut source = self.create_source(Program::Store(&self.binary)).await?;
+        let directory = tempfile::tempdir()?;
+        let config = self.config(directory.path(), &source.url)?;
+        migrate(&self.binary, &config)?;
+        let arguments = ["--config", &config.to_string_lossy(), "run"];
+        let cost = self.drain_source(&mut source, &Server::Sqlite, &self.binary, &arguments, 1).await?;
+        check_delivered(Engine::Postgres, &source.url, self.work.rows).await?;
+        Ok(cost)
+    }
+
+    /// Fills the source, and runs `count` processes of `program` until they have finished all events.
     async fn drain_source(
         &self,
-        mut source: Source,
+        source: &mut Source,
         store: &Server,
         program: &Path,
         arguments: &[&str],
@@ -411,16 +445,16 @@ impl Fixture {
     ) -> Result<Cost> {
         let log = tempfile::NamedTempFile::new()?;
         source.fill(&self.work).await?;
-        let before = source.server_cpu();
+        let before = source.server_cpu()?;
         let meter = Meter::start(store).await?.with_broker(&self.broker_processes)?;
         let mut running = start_all(program, arguments, log.path(), count)?;
-        source.wait_until_empty(|| check_running(&mut running)).await?;
-        // The meter sees the CPU time of a process only after it has exited.
+        source.wait_until_finished(|| check_running(&mut running)).await?;
+        let mut cost = meter.with_children(&running).stop(store, self.work.rows.into()).await?;
+        source.wait_for_logged_events(self.work.rows)?;
         drop(running);
-        let mut cost = meter.stop(store, self.work.rows.into()).await?;
-        source.wait_until_idle().await?;
-        let used = source.server_cpu().seconds_since(&before);
-        cost.mysql_cpu = used.map(|seconds| seconds * 1e6 / f64::from(self.work.rows));
+        source.purge().await?;
+        let used = source.server_cpu()?.seconds_since(&before);
+        cost.source_cpu = used.map(|seconds| seconds * 1e6 / f64::from(self.work.rows));
         Ok(cost)
     }
 

@@ -12,6 +12,7 @@ mod limits;
 mod peers;
 mod pinned;
 mod producers;
+mod program;
 mod report;
 mod roofline;
 mod sinks;
@@ -50,7 +51,7 @@ struct Arguments {
 enum Command {
     /// Measure the cost and the delay of single events at a steady rate, compared with a textbook poller.
     Steady {
-        /// The database engine, or the store's engine with --mysql.
+        /// The database engine, or the store's engine with --source.
         engine: Engine,
         #[command(flatten)]
         options: steady::Options,
@@ -76,7 +77,7 @@ enum Command {
 enum Benchmark {
     /// Measure how fast the relay drains a backlog, compared with plain SQL baselines.
     Drain {
-        /// The database engine, or the store's engine with --mysql.
+        /// The database engine, or the store's engine with --source.
         engine: Engine,
         #[command(flatten)]
         work: Workload,

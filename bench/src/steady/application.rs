@@ -12,11 +12,11 @@ use sqlx::query::Query;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-use super::processes::Program;
 use super::scenario::{Scenario, queue_name};
 use crate::engine::Engine;
 use crate::producers::Writer;
-use crate::source::Source;
+use crate::program::Program;
+use crate::source::{self, Source};
 use crate::textbook;
 
 /// The `application_name` of the sessions that insert the events.
@@ -45,8 +45,8 @@ pub(super) struct Application<'a> {
 
 /// A connection to the database that the application writes to.
 enum Session {
-    Store(Writer),
-    Source(MySqlConnection),
+    Writer(Writer),
+    MySql(MySqlConnection),
 }
 
 /// One INSERT statement with its parameters.
@@ -72,11 +72,14 @@ impl<'a> Application<'a> {
         let mut writers = Vec::new();
         if let Some(source) = source {
             for _ in 0..SERVER_CONNECTIONS {
-                writers.push(Session::Source(source.connect_application().await?));
+                writers.push(match source.connect_application().await? {
+                    source::Session::MySql(db) => Session::MySql(db),
+                    source::Session::Postgres(db) => Session::Writer(Writer::Postgres(db)),
+                });
             }
         } else {
             for _ in 0..connections {
-                writers.push(Session::Store(Writer::connect(engine, &url).await?));
+                writers.push(Session::Writer(Writer::connect(engine, &url).await?));
             }
         }
         let mut random = StdRng::seed_from_u64(seed);
@@ -111,19 +114,15 @@ impl<'a> Application<'a> {
         let key = self.random.random_range(0..keys).to_string();
         let queue = queue_name(self.random.random_range(0..self.scenario.busy_queues));
         let (sql, rest) = match (self.program, &self.writers[0]) {
-            (_, Session::Source(_)) => (MYSQL_INSERT, vec![key_type.to_owned(), queue]),
-            (Program::Outbox(_), Session::Store(Writer::Postgres(_))) => {
-                (POSTGRES_INSERT, vec![key_type.to_owned(), queue])
-            }
-            (Program::Outbox(_), Session::Store(Writer::Sqlite(_))) => {
-                (SQLITE_INSERT, vec![key_type.to_owned(), queue])
-            }
-            (Program::Textbook, Session::Store(Writer::Postgres(_))) => {
+            (_, Session::MySql(_)) => (MYSQL_INSERT, vec![key_type.to_owned(), queue]),
+            (Program::Textbook, Session::Writer(Writer::Postgres(_))) => {
                 (textbook::POSTGRES_INSERT, Vec::new())
             }
-            (Program::Textbook, Session::Store(Writer::Sqlite(_))) => {
+            (Program::Textbook, Session::Writer(Writer::Sqlite(_))) => {
                 (textbook::SQLITE_INSERT, vec![Uuid::now_v7().to_string()])
             }
+            (_, Session::Writer(Writer::Postgres(_))) => (POSTGRES_INSERT, vec![key_type.to_owned(), queue]),
+            (_, Session::Writer(Writer::Sqlite(_))) => (SQLITE_INSERT, vec![key_type.to_owned(), queue]),
         };
         Insert { sql, parameters: [key, self.payload.clone()].into_iter().chain(rest).collect() }
     }
@@ -133,11 +132,11 @@ impl Insert {
     async fn commit(&self, writer: &mut Session) -> Result<()> {
         let values = self.parameters.iter();
         match writer {
-            Session::Source(db) => _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?,
-            Session::Store(Writer::Postgres(db)) => {
+            Session::MySql(db) => _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?,
+            Session::Writer(Writer::Postgres(db)) => {
                 _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?;
             }
-            Session::Store(Writer::Sqlite(db)) => {
+            Session::Writer(Writer::Sqlite(db)) => {
                 _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?;
             }
         }

@@ -1,5 +1,5 @@
 //! The `steady` benchmark: measures the cost and the delay of single events that arrive at random times. Runs
-//! of the relay, of another build and of the textbook loop alternate.
+//! of the relay, of another build and of the baselines alternate.
 
 mod application;
 mod processes;
@@ -12,20 +12,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
-use outbox_tests::mysql::MySql;
 
 use self::application::Application;
-use self::processes::{Processes, Program};
+use self::processes::Processes;
 use self::scenario::Scenario;
 use self::table::{Sample, Table};
 use self::usage::Probe;
 use crate::drain;
 use crate::engine::{Engine, Server};
+use crate::program::Program;
 use crate::source::{self, Source};
 
 const POSTGRES_ROWS: &str = "0,10,100,1000,100:relays=2,1000:relays=2,100:queues=20,100:jobs";
 const SQLITE_ROWS: &str = "0,10,100,1000,10:empty=49,100:jobs";
-const MYSQL_ROWS: &str = "0,10,100,1000";
+const SOURCE_ROWS: &str = "0,10,100,1000";
 
 /// At a lower rate, the warm-up would end before each session has planned its statements.
 const MIN_WARM_UP_RATE: u32 = 100;
@@ -51,10 +51,10 @@ pub(crate) struct Options {
     /// Let PostgreSQL flush its commits, so that the delays and the reachable rate depend on the disk.
     #[arg(long)]
     fsync: bool,
-    /// Write the events to a source on MariaDB, or on MySQL if `OUTBOX_TEST_MYSQL_BIN` is set.
-    #[arg(long)]
-    mysql: bool,
-    /// Skip the textbook loop.
+    /// Write the events to a source on this engine.
+    #[arg(long, value_enum)]
+    source: Option<source::Kind>,
+    /// Measure only relays.
     #[arg(long)]
     no_baselines: bool,
     /// The `outbox` binary to measure [default: the one in this program's directory].
@@ -75,8 +75,8 @@ pub(crate) async fn run(engine: Engine, mut options: Options) -> Result<Table> {
     }
     // Vacuuming the database of an earlier run would add to the transactions and the WAL of the current one.
     let server = Server::with_settings(engine, &["autovacuum=off", &format!("fsync={}", options.fsync)])?;
-    let mysql = options.mysql.then(source::start_server).transpose()?;
-    let databases = source::title(mysql.as_ref(), engine).await?;
+    let sources = options.source.map(|kind| source::Servers::start(kind, options.fsync)).transpose()?;
+    let databases = source::title(sources.as_ref(), engine).await?;
     let mut table = Table::new(format!(
         "{databases}: single events at random times, to null, {} runs of {} s",
         options.runs, options.seconds
@@ -85,13 +85,17 @@ pub(crate) async fn run(engine: Engine, mut options: Options) -> Result<Table> {
         let mut programs = vec![("relay", Program::Outbox(&binary))];
         let other = options.other_relay.as_deref().filter(|_| scenario.settings.is_empty());
         programs.extend(other.map(|binary| ("other relay", Program::Outbox(binary))));
-        if scenario.suits_textbook_loop() && !options.no_baselines {
-            programs.push(("textbook loop", Program::Textbook));
+        if scenario.suits_baselines() && !options.no_baselines {
+            if options.source == Some(source::Kind::Postgres) {
+                programs.extend([("store", Program::Store(&binary)), ("log reader", Program::LogReader)]);
+            } else {
+                programs.push(("textbook loop", Program::Textbook));
+            }
         }
         let mut samples = vec![Vec::new(); programs.len()];
         for run in 1..=options.runs {
             for (&(name, program), samples) in programs.iter().zip(&mut samples) {
-                let sample = measure(&server, mysql.as_ref(), scenario, program, &options, run).await?;
+                let sample = measure(&server, sources.as_ref(), scenario, program, &options, run).await?;
                 eprintln!("run {run}, {}, {name}: {sample}", scenario.name);
                 samples.push(sample);
             }
@@ -99,14 +103,16 @@ pub(crate) async fn run(engine: Engine, mut options: Options) -> Result<Table> {
         for ((name, _), samples) in programs.iter().zip(&samples) {
             table.push(&scenario.name, name, samples.clone());
         }
-        for ((_, program), others) in programs.iter().zip(&samples).skip(1) {
-            let name = match program {
-                Program::Outbox(_) => "relay / other relay",
-                Program::Textbook if options.mysql => "relay / textbook loop",
-                Program::Textbook => continue,
+        for (index, (divisor, program)) in programs.iter().enumerate().skip(1) {
+            let compared_count = match program {
+                Program::LogReader => index,
+                Program::Textbook if options.source.is_none() => 0,
+                Program::Outbox(_) | Program::Store(_) | Program::Textbook => 1,
             };
-            let ratios = samples[0].iter().zip(others).map(|(relay, other)| relay.ratio_to(other));
-            table.push(&scenario.name, name, ratios.collect());
+            for ((name, _), runs) in programs.iter().zip(&samples).take(compared_count) {
+                let ratios = runs.iter().zip(&samples[index]).map(|(run, other)| run.ratio_to(other));
+                table.push(&scenario.name, &format!("{name} / {divisor}"), ratios.collect());
+            }
         }
     }
     Ok(table)
@@ -114,7 +120,7 @@ pub(crate) async fn run(engine: Engine, mut options: Options) -> Result<Table> {
 
 fn default_rows(engine: Engine, options: &Options) -> Result<Vec<Scenario>> {
     let rows = match engine {
-        _ if options.mysql => MYSQL_ROWS,
+        _ if options.source.is_some() => SOURCE_ROWS,
         Engine::Postgres => POSTGRES_ROWS,
         Engine::Sqlite => SQLITE_ROWS,
     };
@@ -123,38 +129,54 @@ fn default_rows(engine: Engine, options: &Options) -> Result<Vec<Scenario>> {
 
 async fn measure(
     server: &Server,
-    mysql: Option<&MySql>,
+    sources: Option<&source::Servers>,
     scenario: &Scenario,
     program: Program<'_>,
     options: &Options,
     seed: u64,
 ) -> Result<Sample> {
     let (engine, database) = (server.engine(), server.fresh_database().await?);
-    let mut source = match mysql {
-        Some(mysql) => Some(Source::create(mysql).await?),
+    let mut source = match sources {
+        Some(sources) => Some(Source::create(sources, program).await?),
         None => None,
     };
-    let mut processes = Processes::start(program, engine, &database.url, source.as_mut(), scenario).await?;
+    let (store_engine, store_url) = match (program, &source) {
+        (Program::Store(_), Some(source)) => (Engine::Postgres, source.url.clone()),
+        _ => (engine, database.url.clone()),
+    };
+    let mut processes =
+        Processes::start(program, store_engine, &store_url, source.as_mut(), scenario).await?;
     let mut application =
         Application::connect(engine, &database.url, source.as_mut(), scenario, program, seed).await?;
     let mut probe = Probe::connect(engine, &database.url, source, program, processes.ids()).await?;
 
     // The last quarter has the row's own rate, because a relay adapts to the traffic.
     let quarter = Duration::from_secs(options.warm_up) / 4;
-    application.write(scenario.rate.max(MIN_WARM_UP_RATE), 3 * quarter).await?;
-    application.write(scenario.rate, quarter).await?;
+    let warm_up_events = application.write(scenario.rate.max(MIN_WARM_UP_RATE), 3 * quarter).await?
+        + application.write(scenario.rate, quarter).await?;
     probe.wait_until_settled().await.with_context(|| processes.logs())?;
 
     let before = probe.counters().await?;
     let events = application.write(scenario.rate, Duration::from_secs(options.seconds)).await?;
     probe.wait_until_settled().await.with_context(|| processes.logs())?;
     let usage = probe.counters().await?.since(&before);
-    let printed =
-        (options.mysql && matches!(program, Program::Textbook)).then(|| processes.printed_delays_ms(events));
-    processes.stop()?;
-    let delays_ms = match printed {
-        Some(delays_ms) => delays_ms?,
-        None => probe.latest_delays_ms(events).await?,
+    let total = warm_up_events + events;
+    let mut delays_ms = match (program, &probe.source) {
+        (Program::LogReader, Some(source)) => {
+            source.wait_for_logged_events(total)?;
+            processes.stop()?;
+            return Ok(Sample::new(&usage, events, &[]));
+        }
+        (Program::Textbook, Some(_)) => processes.printed_delays_ms()?,
+        _ => usage::delays_ms(store_engine, &store_url, program).await?,
     };
-    Ok(Sample::new(&usage, &delays_ms))
+    processes.stop()?;
+    ensure!(
+        delays_ms.len() == total as usize,
+        "found {} delivered events instead of {total}: remove any setting that deletes them",
+        delays_ms.len()
+    );
+    delays_ms.truncate(events as usize);
+    delays_ms.sort_by(f64::total_cmp);
+    Ok(Sample::new(&usage, events, &delays_ms))
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::brokers::free_port;
 use outbox_tests::process::Relay;
@@ -11,21 +11,15 @@ use tokio::task::JoinSet;
 
 use super::scenario::Scenario;
 use crate::engine::Engine;
-use crate::source::{self, Source};
+use crate::program::Program;
+use crate::source::{LOG_READER_STARTED_MESSAGE, Source};
 use crate::token::Token;
 use crate::work::http::Api;
 use crate::{drain, textbook, value_name};
 
 const JOBS_PER_REQUEST: u32 = 10;
 
-/// The program that delivers the events.
-#[derive(Clone, Copy)]
-pub(super) enum Program<'a> {
-    Outbox(&'a Path),
-    Textbook,
-}
-
-/// The relays or the textbook loop of one run. Dropping this value kills them.
+/// The relays or the baseline of one run. Dropping this value kills them.
 pub(super) struct Processes {
     running: Vec<Relay>,
     /// One client of the worker API for each relay and job queue.
@@ -55,10 +49,18 @@ impl Processes {
                     .start_outbox(binary, &(config_text(url, scenario) + &source_table), scenario)
                     .await?;
             }
-            (Program::Textbook, Some(source)) => {
-                source.create_textbook_table().await?;
-                processes.spawn(&source::poller()?, &[&source.url], textbook::STARTED_MESSAGE).await?;
+            (Program::Store(binary), _) => {
+                processes.start_outbox(binary, &config_text(url, scenario), scenario).await?;
             }
+            (Program::Textbook | Program::LogReader, Some(source)) => {
+                let (path, arguments) = source.prepare_baseline().await?;
+                let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+                let is_log_reader = matches!(program, Program::LogReader);
+                let message =
+                    if is_log_reader { LOG_READER_STARTED_MESSAGE } else { textbook::STARTED_MESSAGE };
+                processes.spawn(&path, &arguments, message).await?;
+            }
+            (Program::LogReader, None) => bail!("the log reader needs a source"),
             (Program::Textbook, None) => {
                 let arguments = ["textbook-loop", &value_name(&engine), url];
                 processes.spawn(&std::env::current_exe()?, &arguments, textbook::STARTED_MESSAGE).await?;
@@ -108,13 +110,11 @@ impl Processes {
         self.running.iter().map(Relay::log).collect()
     }
 
-    /// Returns the sorted delays that `mysql-poller` has printed for the newest `count` events.
-    pub(super) fn printed_delays_ms(&self, count: u32) -> Result<Vec<f64>> {
+    /// Returns the delays that `mysql-poller` has printed, starting with the newest event.
+    pub(super) fn printed_delays_ms(&self) -> Result<Vec<f64>> {
         let logs = self.logs();
-        let micros = logs.lines().rev().take(count as usize).map(str::parse::<f64>);
-        let mut delays = micros.map(|micros| Ok(micros? / 1000.0)).collect::<Result<Vec<_>>>()?;
-        delays.sort_by(f64::total_cmp);
-        Ok(delays)
+        let micros = logs.lines().rev().take_while(|line| *line != textbook::STARTED_MESSAGE);
+        micros.map(|micros| Ok(micros.parse::<f64>()? / 1000.0)).collect()
     }
 
     /// Kills the processes, and fails if one of them or a worker has already exited.

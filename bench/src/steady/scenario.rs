@@ -21,8 +21,8 @@ pub(super) struct Scenario {
 }
 
 impl Scenario {
-    /// Returns whether the row has events and no options, for which the textbook loop has no equivalent.
-    pub(super) fn suits_textbook_loop(&self) -> bool {
+    /// Returns whether the row has events and no options, for which the baselines have no equivalent.
+    pub(super) fn suits_baselines(&self) -> bool {
         self.rate > 0 && !self.name.contains(':')
     }
 

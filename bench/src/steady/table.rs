@@ -8,7 +8,7 @@ use super::usage::Usage;
 use crate::report::format_value;
 use crate::workload::{Summary, percentile};
 
-const COLUMNS: [&str; 12] = [
+const COLUMNS: [&str; 13] = [
     "Events/s",
     "Database µs",
     "Database %",
@@ -19,8 +19,9 @@ const COLUMNS: [&str; 12] = [
     "WAL bytes",
     "p50 ms",
     "p99 ms",
-    "MySQL µs",
-    "MySQL %",
+    "Source µs",
+    "Source %",
+    "Source and INSERT µs",
 ];
 
 /// One run's value for each of the [`COLUMNS`] that applies to it.
@@ -28,14 +29,14 @@ const COLUMNS: [&str; 12] = [
 pub(super) struct Sample([Option<f64>; COLUMNS.len()]);
 
 impl Sample {
-    /// Computes the figures from the sorted delays of all events.
-    pub(super) fn new(usage: &Usage, delays_ms: &[f64]) -> Self {
-        let events = delays_ms.len() as f64;
+    /// Computes the figures of a run. The delays are sorted, and the log reader has none.
+    pub(super) fn new(usage: &Usage, events: u32, delays_ms: &[f64]) -> Self {
+        let events = f64::from(events);
         let micros_per_event = |seconds: Option<f64>| divide(seconds? * 1e6, events);
         let percent_of_core = |seconds: Option<f64>| divide(seconds? * 100.0, usage.elapsed);
         let delay = |quantile| (!delays_ms.is_empty()).then(|| percentile(delays_ms, quantile));
-        // With MySQL, the store's counters would cover only a part of the writes.
-        let has_write_counters = usage.mysql_cpu.is_none();
+        // With a source, the store's counters would cover only a part of the writes.
+        let has_write_counters = usage.source_cpu.is_none();
         Self([
             divide(events, usage.elapsed),
             micros_per_event(usage.database_cpu),
@@ -48,8 +49,9 @@ impl Sample {
             divide(usage.wal_bytes, events).filter(|_| has_write_counters),
             delay(0.5),
             delay(0.99),
-            micros_per_event(usage.mysql_cpu),
-            percent_of_core(usage.mysql_cpu),
+            micros_per_event(usage.source_cpu),
+            percent_of_core(usage.source_cpu),
+            micros_per_event(usage.source_cpu.zip(usage.insert_cpu).map(|(source, insert)| source + insert)),
         ])
     }
 
@@ -83,7 +85,7 @@ pub(crate) struct Table {
 #[derive(Debug, Serialize)]
 struct Line {
     row: String,
-    program: &'static str,
+    program: String,
     runs: Vec<Sample>,
 }
 
@@ -92,8 +94,8 @@ impl Table {
         Self { title, columns: &COLUMNS, lines: Vec::new() }
     }
 
-    pub(super) fn push(&mut self, row: &str, program: &'static str, runs: Vec<Sample>) {
-        self.lines.push(Line { row: row.to_owned(), program, runs });
+    pub(super) fn push(&mut self, row: &str, program: &str, runs: Vec<Sample>) {
+        self.lines.push(Line { row: row.to_owned(), program: program.to_owned(), runs });
     }
 }
 

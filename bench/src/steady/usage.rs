@@ -9,9 +9,10 @@ use outbox_tests::HANG_TIMEOUT;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 
 use super::application::SESSION_NAME;
-use super::processes::Program;
 use crate::cost::CpuTimes;
 use crate::engine::{Engine, open_sqlite};
+use crate::producers::Writer;
+use crate::program::Program;
 use crate::source::Source;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -28,9 +29,8 @@ FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_p
 /// Observes a run through a connection of its own, whose work is not counted.
 pub(super) struct Probe {
     database: Observed,
-    source: Option<Source>,
+    pub(super) source: Option<Source>,
     table: &'static str,
-    settled_at: &'static str,
     processes: Vec<u32>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Counters {
     processes: CpuTimes,
     backends: CpuTimes,
     application_backends: CpuTimes,
-    mysql: Option<CpuTimes>,
+    source: Option<CpuTimes>,
     transactions: i64,
     wal_bytes: i64,
 }
@@ -59,8 +59,8 @@ pub(super) struct Usage {
     pub(super) database_cpu: Option<f64>,
     /// The CPU time of the application's PostgreSQL backends or MySQL threads.
     pub(super) insert_cpu: Option<f64>,
-    /// The CPU time of MySQL's other threads.
-    pub(super) mysql_cpu: Option<f64>,
+    /// The CPU time of all other threads or processes of the source's server.
+    pub(super) source_cpu: Option<f64>,
     /// Write transactions, including the application's.
     pub(super) transactions: f64,
     /// Includes the application's WAL, and on SQLite also the checkpoints.
@@ -80,16 +80,12 @@ impl Probe {
             Engine::Sqlite => {
                 let path = url.trim_start_matches("sqlite://");
                 let mut db = open_sqlite(url).await?;
-                // `mysql-poller` leaves the store empty, and only a read creates the `-shm` file.
+                // A source's baselines leave the store empty, and only a read creates the `-shm` file.
                 sqlx::raw_sql("SELECT 1 FROM sqlite_schema").execute(&mut db).await?;
                 Observed::Sqlite(db, File::open(format!("{path}-shm"))?)
             }
         };
-        let (table, settled_at) = match program {
-            Program::Outbox(_) => ("outbox_tasks", "settled_at"),
-            Program::Textbook => ("textbook", "updated_at"),
-        };
-        Ok(Self { database, source, table, settled_at, processes })
+        Ok(Self { database, source, table: table_and_settled_at(program).0, processes })
     }
 
     pub(super) async fn counters(&mut self) -> Result<Counters> {
@@ -114,53 +110,55 @@ impl Probe {
                 .source
                 .as_ref()
                 .map_or_else(|| CpuTimes::read(&application), Source::application_cpu),
-            mysql: self.source.as_ref().map(Source::server_cpu),
+            source: self.source.as_ref().map(Source::server_cpu).transpose()?,
             transactions,
             wal_bytes,
         })
     }
 
     pub(super) async fn wait_until_settled(&mut self) -> Result<()> {
-        let sql = format!("SELECT CAST(1 AS float) FROM {} WHERE status <> 'PUBLISHED' LIMIT 1", self.table);
+        let sql = format!("SELECT 1 FROM {} WHERE status <> 'PUBLISHED' LIMIT 1", self.table);
         let start = Instant::now();
         let check_timeout = || {
             ensure!(start.elapsed() < HANG_TIMEOUT, "events were not delivered within {HANG_TIMEOUT:?}");
             Ok(())
         };
         if let Some(source) = &mut self.source {
-            return source.wait_until_empty(check_timeout).await;
+            return source.wait_until_finished(check_timeout).await;
         }
-        while !self.select(&sql).await?.is_empty() {
+        while match &mut self.database {
+            Observed::Postgres(db) => sqlx::query(AssertSqlSafe(&*sql)).fetch_optional(db).await?.is_some(),
+            Observed::Sqlite(db, _) => sqlx::query(AssertSqlSafe(&*sql)).fetch_optional(db).await?.is_some(),
+        } {
             check_timeout()?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
+}
 
-    /// Returns the sorted times from the insert to the settle, for the newest `count` events.
-    pub(super) async fn latest_delays_ms(&mut self, count: u32) -> Result<Vec<f64>> {
-        let Self { table, settled_at, .. } = *self;
-        let delay = match self.database {
-            Observed::Postgres(_) => format!("extract(epoch FROM {settled_at} - created_at) * 1000"),
-            Observed::Sqlite(..) => format!("{settled_at} - created_at"),
-        };
-        let sql =
-            format!("SELECT CAST({delay} AS float) FROM {table} ORDER BY created_at DESC LIMIT {count}");
-        let mut delays = self.select(&sql).await?;
-        ensure!(
-            delays.len() == count as usize,
-            "cannot read the delays of deleted events: remove the setting that deletes them"
-        );
-        delays.sort_by(f64::total_cmp);
-        Ok(delays)
+fn table_and_settled_at(program: Program<'_>) -> (&'static str, &'static str) {
+    if matches!(program, Program::Textbook) {
+        ("textbook", "updated_at")
+    } else {
+        ("outbox_tasks", "settled_at")
     }
+}
 
-    async fn select(&mut self, sql: &str) -> Result<Vec<f64>> {
-        Ok(match &mut self.database {
-            Observed::Postgres(db) => sqlx::query_scalar(AssertSqlSafe(sql)).fetch_all(db).await?,
-            Observed::Sqlite(db, _) => sqlx::query_scalar(AssertSqlSafe(sql)).fetch_all(db).await?,
-        })
-    }
+/// Returns the time from the insert to the settle for every delivered event, starting with the newest.
+pub(super) async fn delays_ms(engine: Engine, url: &str, program: Program<'_>) -> Result<Vec<f64>> {
+    let (table, settled_at) = table_and_settled_at(program);
+    let delay = match engine {
+        Engine::Postgres => format!("extract(epoch FROM {settled_at} - created_at) * 1000"),
+        Engine::Sqlite => format!("{settled_at} - created_at"),
+    };
+    let query = AssertSqlSafe(format!(
+        "SELECT CAST({delay} AS float) FROM {table} WHERE status = 'PUBLISHED' ORDER BY created_at DESC"
+    ));
+    Ok(match &mut Writer::connect(engine, url).await? {
+        Writer::Postgres(db) => sqlx::query_scalar(query).fetch_all(db).await?,
+        Writer::Sqlite(db) => sqlx::query_scalar(query).fetch_all(db).await?,
+    })
 }
 
 impl Counters {
@@ -170,10 +168,10 @@ impl Counters {
             process_cpu: self.processes.seconds_since(&before.processes),
             database_cpu: self.backends.seconds_since(&before.backends),
             insert_cpu: self.application_backends.seconds_since(&before.application_backends),
-            mysql_cpu: self
-                .mysql
+            source_cpu: self
+                .source
                 .as_ref()
-                .zip(before.mysql.as_ref())
+                .zip(before.source.as_ref())
                 .and_then(|(now, before)| now.seconds_since(before)),
             transactions: (self.transactions - before.transactions) as f64,
             wal_bytes: (self.wal_bytes - before.wal_bytes) as f64,
