@@ -1,5 +1,4 @@
 -- The tables of a source on PostgreSQL, in the first schema of the search path. Run this script as one transaction. You can repeat it.
-
 DO $$
 DECLARE tables name[];
 BEGIN
@@ -15,8 +14,7 @@ END $$;
 
 -- The event columns are those of a store, so the same INSERT works. The relay checks their limits.
 CREATE TABLE IF NOT EXISTS outbox_tasks (
-    -- If this is NULL, the relay derives the id from idempotency_key, or else from inserted_us and seq.
-    -- A unique index would make inserts wait for the relay's deletes.
+    -- If this is NULL, the relay derives an id. A unique index would make inserts wait for the relay's deletes.
     id              uuid,
     idempotency_key text,
     queue           text DEFAULT 'default',
@@ -33,8 +31,7 @@ CREATE TABLE IF NOT EXISTS outbox_tasks (
     max_retries     int,
     -- The remaining columns belong to the relay. A held row has been copied, so it is not read again.
     held            boolean NOT NULL DEFAULT false,
-    -- The transaction that inserted the row or cleared its mark.
-    xid             xid8 NOT NULL DEFAULT pg_current_xact_id(),
+    xid             xid8 NOT NULL DEFAULT pg_current_xact_id(), -- The transaction that inserted the row or cleared its mark.
     inserted_us     bigint NOT NULL DEFAULT (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
     seq             bigint GENERATED ALWAYS AS IDENTITY (CACHE 1),
     -- With seq alone, ON CONFLICT DO NOTHING would drop events after the sequence was set back.

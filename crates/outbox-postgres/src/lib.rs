@@ -36,6 +36,6 @@ mod wire;
 pub use config::{Config, Pooler, WakeUp};
 pub use connection::options::PostgresOptions;
 pub use connection::password::PasswordCache;
-pub use error::store_error;
+pub use error::{store_error, tls_hint};
 pub use migrations::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 pub use store::PostgresStore;

@@ -103,7 +103,7 @@ fn valid_event(name: &str, row: &SourceRow) -> Result<ImportedEvent, String> {
         aggregate_type: owned("aggregate_type", &row.aggregate_type)?.unwrap_or_default(),
         aggregate_id: owned("aggregate_id", &row.aggregate_id)?.unwrap_or_default(),
         event_type: owned("event_type", &row.event_type)?,
-        payload: body.map_or(Payload::Tombstone, |body| payload(body, content_type.as_deref())),
+        payload: body.map_or(Ok(Payload::Tombstone), |body| payload(body, content_type.as_deref()))?,
         content_type,
         headers: String::new(),
         destination: owned("destination", &row.destination)?,
@@ -156,17 +156,18 @@ fn parse_headers(json: Option<&[u8]>) -> Result<BTreeMap<String, String>, String
     Ok(headers.unwrap_or_default())
 }
 
-fn payload(body: &Body, content_type: Option<&str>) -> Payload {
-    let Some(bytes) = body.payload.clone() else { return Payload::Tombstone };
+fn payload(body: &Body, content_type: Option<&str>) -> Result<Payload, String> {
+    let Some(bytes) = body.payload.clone() else { return Ok(Payload::Tombstone) };
     let is_json =
         || str::from_utf8(&bytes).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
-    match body.payload_type {
+    Ok(match body.payload_type {
+        PayloadType::Both => return Err("payload: cannot be combined with payload_bytes".to_owned()),
         // On MySQL, only the content type tells JSON from bytes that happen to parse.
         PayloadType::Untyped if !content_type.is_none_or(outbox_store::is_json) => Payload::Binary(bytes),
         PayloadType::Untyped | PayloadType::Text if is_json() => Payload::Json(bytes),
         PayloadType::Text => Payload::Text(bytes),
         PayloadType::Untyped | PayloadType::Binary => Payload::Binary(bytes),
-    }
+    })
 }
 
 fn due_in(row: &SourceRow) -> Result<Option<Duration>, String> {

@@ -14,6 +14,24 @@ use crate::source::{Source, SourceError};
 /// Reads a source's URL from its file again.
 pub type UrlReader = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
+/// What names a source's databases.
+#[derive(Default)]
+pub struct Settings<'s> {
+    pub url: &'s str,
+    /// Gives each new connection to a server its URL.
+    pub read_again: Option<UrlReader>,
+    /// Only PostgreSQL has these two.
+    pub schema: Option<&'s str>,
+    pub discovery_database: Option<&'s str>,
+    /// The store is never a source.
+    pub store_url: &'s str,
+    pub store_schema: &'s str,
+}
+
+pub fn is_postgres_url(url: &str) -> bool {
+    matches!(url.split_once(':'), Some(("postgres" | "postgresql", _)))
+}
+
 /// Returns whether the URL's scheme is that of MySQL or MariaDB.
 pub fn is_mysql_url(url: &str) -> bool {
     url.split_once("://").is_some_and(|(scheme, _)| {
@@ -54,6 +72,9 @@ pub trait Catalog: Send + Sync {
     /// Returns one of those sources, without connecting to it.
     fn source(&self, name: &str) -> Box<dyn SourceDatabase>;
 
+    /// Returns the same databases for a caller that runs one statement at a time, and needs a connection of its own.
+    fn for_one_caller(&self) -> Box<dyn Catalog>;
+
     /// Closes the connections, which a server would otherwise log as aborted.
     async fn close(&self);
 }
@@ -74,6 +95,7 @@ pub fn for_each_source<F: Future>(
 pub enum Location {
     File { device: u64, inode: u64 },
     Server { server: String, database: String },
+    Schema { server: String, database: String, schema: String },
 }
 
 /// What `outbox check` reports about a usable source.
@@ -81,8 +103,8 @@ pub enum Location {
 pub struct Inspection {
     /// The server's product and version.
     pub server: String,
-    /// The server's settings that weaken a guarantee.
-    pub warnings: Vec<String>,
+    /// The settings that weaken a guarantee, each with its subject.
+    pub notes: Vec<(&'static str, String)>,
 }
 
 /// Fails if a relay could not read the source `name`, or would refuse its rows. It changes nothing.

@@ -5,8 +5,8 @@ use crate::source::SourceError;
 const MAX_NAME_BYTES: usize = 63;
 
 /// The error for a pattern that has no tenant.
-pub const NO_TENANT: &str = "no database with the outbox tables matches the pattern: check source.url and the relay's access to the \
-                             databases, and run `outbox migrate up`";
+pub const NO_TENANT: &str = "no database with the outbox tables matches the pattern: check source.url or source.schema, and the \
+                             relay's access to the databases, and run `outbox migrate up`";
 
 /// Checks the name of a store or a tenant, which must fit into headers, keys, URIs and destinations without escaping.
 pub fn check(name: &str) -> Result<(), String> {
@@ -26,12 +26,12 @@ pub fn check_source(name: &str) -> Result<(), SourceError> {
         return Ok(());
     }
     check(name).map_err(|rule| {
-        format!("{name:?} is not a valid name for a tenant, because {rule}: rename the database, or narrow the pattern. A pattern \
+        format!("{name:?} is not a valid name for a tenant, because {rule}: rename the database or schema, or narrow the pattern. A pattern \
                  of files must end with their extension, as in *.db").into()
     })
 }
 
-/// The name of a database or a file, with one `*` that stands for any text.
+/// The name of a database, a schema or a file, with one `*` that stands for any text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pattern {
     prefix: String,
@@ -50,6 +50,13 @@ impl Pattern {
 
     pub(crate) fn matches(&self, name: &str) -> bool {
         name.strip_prefix(&self.prefix).is_some_and(|rest| rest.ends_with(&self.suffix))
+    }
+
+    /// Returns the matches, sorted.
+    pub(crate) fn select(&self, mut names: Vec<String>) -> Vec<String> {
+        names.retain(|name| self.matches(name));
+        names.sort_unstable();
+        names
     }
 
     /// Returns the name that has `text` in place of the `*`.

@@ -24,6 +24,10 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// When that budget delays an idle source, its held rows are swept only once in this many looks.
 const IDLE_SWEEP_FACTOR: u32 = 10;
 
+/// An old transaction makes reading the marks slow, so the time between sweeps is this many times as long, up to the maximum.
+const SLOW_SWEEP_FACTOR: u32 = 100;
+const MAX_SLOW_SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The jitter halves a pause at most, so the first one is 1 to 2 seconds.
 const ERROR_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_secs(2), longest: Duration::from_secs(10) };
@@ -95,7 +99,7 @@ impl<'s> Reader<'s> {
                 Ok(Turn::Standby(_)) => self.rest(STANDBY_INTERVAL).await,
                 Ok(turn) => self.wait(turn, self.poll_interval).await,
                 Err(error) if self.skips(&error) => self.rest(DISCOVERY_INTERVAL).await,
-                Err(_) => sleep(ERROR_BACKOFF.pause(self.failures, rand::random())).await,
+                Err(_) => self.rest(ERROR_BACKOFF.pause(self.failures, rand::random())).await,
             }
         }
     }
@@ -207,7 +211,7 @@ impl<'s> Reader<'s> {
 
     /// Returns whether the error only means that a match of the pattern is not a tenant.
     fn skips(&self, error: &SourceError) -> bool {
-        self.protocol.tenant().is_some() && matches!(error, SourceError::Absent(_))
+        self.protocol.tenant().is_some() && matches!(error, SourceError::Absent(_) | SourceError::IsStore)
     }
 
     async fn turn(&mut self) -> Result<Turn, SourceError> {
@@ -248,12 +252,14 @@ impl<'s> Reader<'s> {
         }
     }
 
-    /// Waits for `interval` after a turn that has left nothing to do. An idle source then waits for its share of the looks.
+    /// Waits for `interval` after a turn that has left nothing to do. A source that is idle or has no connection then waits for its share of the looks.
     async fn rest(&mut self, interval: Duration) {
         sleep(interval).await;
-        let is_idle = self.activity() == Activity::Idle;
-        let delay = if is_idle { self.scheduler.pace_idle_look().await } else { Duration::ZERO };
-        self.protocol.sweep_interval = MIN_SWEEP_INTERVAL.max(delay * IDLE_SWEEP_FACTOR);
+        let delay =
+            self.scheduler.pace_look(self.protocol.look_interval(self.activity() == Activity::Idle)).await;
+        let after_slow_sweep = MAX_SLOW_SWEEP_INTERVAL.min(self.protocol.marks_read_time * SLOW_SWEEP_FACTOR);
+        self.protocol.sweep_interval =
+            MIN_SWEEP_INTERVAL.max(delay * IDLE_SWEEP_FACTOR).max(after_slow_sweep);
     }
 
     /// Waits for up to `interval`. That gives the latest batch time to finish, so that most rows are deleted without being marked.

@@ -58,9 +58,9 @@ impl<'s> Readers<'s> {
         Self { catalog, store, process, poll_interval, scheduler, status, readers, copied, failure_log }
     }
 
-    /// Returns this process's watch for other stores. `catalog` must be another instance for the same URL.
-    pub fn presence(&self, catalog: Box<dyn Catalog>, store: &'s dyn Store) -> Presence<'s> {
-        Presence::new(catalog, store, self.process.clone(), Arc::clone(&self.status))
+    /// Returns this process's watch for other stores.
+    pub fn presence(&self, store: &'s dyn Store) -> Presence<'s> {
+        Presence::new(self.catalog.for_one_caller(), store, self.process.clone(), Arc::clone(&self.status))
     }
 
     /// Copies rows until the future is dropped. It retries after any error.

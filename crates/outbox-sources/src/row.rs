@@ -6,8 +6,8 @@ use bytes::Bytes;
 use outbox_store::SchemaState;
 use outbox_store::sources::RowKey;
 
-use crate::schema::{NEEDED_VERSION, VERSION, require_current};
-use crate::source::{Body, Extent, PayloadType, ReaderRow, SourceError, SourceRow};
+use crate::schema::{NEEDED_VERSION, VERSION, not_migrated, require_current};
+use crate::source::{Body, Extent, PayloadType, ReaderRow, SourceError, SourceRow, UnmarkedRows};
 
 /// Larger headers or payloads are read by a second statement.
 pub(crate) const MAX_INLINE_BYTES: usize = 16 << 10;
@@ -16,9 +16,15 @@ pub(crate) const MAX_INLINE_BYTES: usize = 16 << 10;
 pub(crate) trait Row: Sized {
     fn bytes(&self, column: &str) -> Result<Option<&[u8]>, SourceError>;
 
-    fn optional_integer(&self, column: &str) -> Result<Option<i64>, SourceError>;
+    /// Servers send numbers as text.
+    fn optional_integer(&self, column: &str) -> Result<Option<i64>, SourceError> {
+        let parse = |bytes| str::from_utf8(bytes).ok()?.parse().ok();
+        self.bytes(column)?.map(|bytes| parse(bytes).ok_or_else(|| wrong_type(column))).transpose()
+    }
 
-    fn payload_type(&self) -> PayloadType;
+    fn payload_type(&self) -> PayloadType {
+        PayloadType::Untyped
+    }
 
     fn owned(&self, column: &str) -> Result<Option<Vec<u8>>, SourceError> {
         Ok(self.bytes(column)?.map(<[u8]>::to_vec))
@@ -103,6 +109,21 @@ pub(crate) trait Row: Sized {
             body: (header_bytes.max(payload_bytes) <= MAX_INLINE_BYTES).then(|| self.body()).transpose()?,
         })
     }
+}
+
+/// Decodes the result of a server's `unmarked.sql`, whose first row also has the token and the highest mark.
+pub(crate) fn unmarked_rows(
+    page: &[impl Row],
+    is_flushed: bool,
+) -> Result<Option<UnmarkedRows>, SourceError> {
+    let Some(first) = page.first() else { return Ok(None) };
+    let token = first.optional_integer("token")?.ok_or_else(not_migrated)?;
+    let highest_held = first.optional_integer("held_seq")?.zip(first.optional_integer("held_inserted_us")?);
+    let highest_held = highest_held.map(|(seq, inserted_us)| RowKey { seq, inserted_us });
+    let mut rows = page.iter().map(Row::source_row).collect::<Result<Vec<_>, _>>()?;
+    // A join need not keep the order.
+    rows.sort_by_key(|row| row.key);
+    Ok(Some(UnmarkedRows { token, highest_held, rows, is_flushed }))
 }
 
 pub(crate) fn wrong_type(column: &str) -> SourceError {

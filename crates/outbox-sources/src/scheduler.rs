@@ -7,9 +7,6 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-/// The time between two looks at any of the idle sources, which makes 200 a second.
-const IDLE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
-
 /// Determines how many of the slots a source competes for. A locked source keeps its slot until its statement times out, so the
 /// many idle or failing ones must not take them all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +25,7 @@ pub(crate) struct Scheduler {
     busy: Arc<Semaphore>,
     idle: Arc<Semaphore>,
     failing: Arc<Semaphore>,
-    next_idle_look: Mutex<Instant>,
+    next_look: Mutex<Instant>,
 }
 
 /// The right to use a connection and the store. The number of slots also limits the batches in memory.
@@ -44,7 +41,7 @@ impl Scheduler {
             busy: quarters(4),
             idle: quarters(3),
             failing: quarters(2),
-            next_idle_look: Mutex::new(Instant::now()),
+            next_look: Mutex::new(Instant::now()),
         }
     }
 
@@ -67,13 +64,16 @@ impl Scheduler {
         Some(Slot { _permits: vec![Arc::clone(&self.slots).try_acquire_owned().ok()?] })
     }
 
-    /// Waits until an idle source may be looked at, and returns the length of that wait.
-    pub(crate) async fn pace_idle_look(&self) -> Duration {
+    /// Waits until a source may be looked at, which delays the next one by `interval`. Returns the length of that wait.
+    pub(crate) async fn pace_look(&self, interval: Duration) -> Duration {
+        if interval.is_zero() {
+            return interval;
+        }
         let now = Instant::now();
         let due = {
-            let mut next = self.next_idle_look.lock();
+            let mut next = self.next_look.lock();
             let due = now.max(*next);
-            *next = due + IDLE_LOOK_INTERVAL;
+            *next = due + interval;
             due
         };
         if due > now {

@@ -11,6 +11,9 @@ use outbox_store::sources::RowKey;
 /// The token of a source that no store has used yet.
 pub const INITIAL_TOKEN: i64 = 0;
 
+/// The usual time between two looks at any of the idle sources, which makes 200 a second.
+const IDLE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
+
 /// Why a source cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
@@ -23,6 +26,12 @@ pub enum SourceError {
     /// The server has rejected the user, or the user lacks a privilege.
     #[error("{0}")]
     Denied(String),
+    /// A pattern skips such a match.
+    #[error(
+        "its schema is a store, which cannot be a source: make it store.url and remove [source], or choose another source.url or \
+         source.schema"
+    )]
+    IsStore,
     #[error("cannot copy into the store: {0}")]
     Store(#[from] StoreError),
 }
@@ -55,6 +64,8 @@ pub enum PayloadType {
     Untyped,
     Text,
     Binary,
+    /// PostgreSQL has a column for each type, and an invalid row sets both.
+    Both,
 }
 
 /// A row as the application wrote it. Any column can be invalid. Text is not decoded, so that one bad row cannot fail a read.
@@ -73,7 +84,7 @@ pub struct SourceRow {
     pub destination: Option<Vec<u8>>,
     /// Only MySQL has this column.
     pub delay_seconds: Option<i64>,
-    /// Only SQLite has this column.
+    /// MySQL lacks this column.
     pub available_at_ms: Option<i64>,
     pub priority: Option<i64>,
     pub max_retries: Option<i64>,
@@ -100,6 +111,8 @@ pub struct UnmarkedRows {
     /// The held row with the highest `seq`.
     pub highest_held: Option<RowKey>,
     pub rows: Vec<SourceRow>,
+    /// Whether the read has flushed the commits of these rows to disk.
+    pub is_flushed: bool,
 }
 
 /// Some held rows and the source's token, from one snapshot.
@@ -136,6 +149,11 @@ pub struct Extent {
 /// An outbox table whose rows the relay copies, marks as held, and deletes. Any call may be cancelled.
 #[async_trait]
 pub trait Source: Send {
+    /// Returns the share of the tenants' common budget that the next turn takes. With zero, it does not wait for that budget.
+    fn look_interval(&self, is_idle: bool) -> Duration {
+        if is_idle { IDLE_LOOK_INTERVAL } else { Duration::ZERO }
+    }
+
     /// Reads the first index entry.
     async fn look(&mut self) -> Result<Contents, SourceError>;
 

@@ -30,16 +30,19 @@ pub(super) struct Exists {
     pub(super) tasks_table: bool,
 }
 
-/// Checks which tables exist. Fails if `outbox_tasks` is an unrelated table that the application created.
+/// Checks which tables exist. Fails if `outbox_tasks` belongs to a source, or is an unrelated table that the application created.
 pub(super) async fn exists(connection: &mut PgConnection, schema: &Schema) -> Result<Exists, sqlx::Error> {
     let query = sqlx::query_as(include_str!("../sql/migrations/migrations_exist.sql")).bind(schema.name());
-    let (migrations_table, tasks_table, is_foreign) = query.fetch_one(connection).await?;
+    let (migrations_table, tasks_table, is_foreign, is_source) = query.fetch_one(connection).await?;
     if is_foreign {
-        let text = schema.render(
+        let text = schema.render(if is_source {
+            "the schema {schema} is a source, which cannot be a store, and was left unchanged: make this URL source.url, and set \
+             store.url to another database"
+        } else {
             "the table {schema}.outbox_tasks was not created by outbox (its columns differ) and was left unchanged: set \
              store.postgres.schema to a separate schema for the outbox tables. `outbox migrate up` then creates that schema, and \
-             `outbox adopt` can deliver this table's events (see docs/migrating.md)",
-        );
+             `outbox adopt` can deliver this table's events (see docs/migrating.md)"
+        });
         return Err(sqlx::Error::Configuration(text.into()));
     }
     Ok(Exists { migrations_table, tasks_table })

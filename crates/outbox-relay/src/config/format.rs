@@ -51,6 +51,12 @@ pub(crate) struct FileConfig {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct SourceOptions {
     pub(crate) url: Option<SecretUrl>,
+    /// The PostgreSQL schema with the tables, or a pattern of schemas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schema: Option<String>,
+    /// The PostgreSQL database in which the matches of a pattern of databases are listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) discovery_database: Option<String>,
     /// The time between two reads, unless there is a backlog.
     #[serde(with = "outbox_store::duration")]
     pub(crate) poll_interval: Duration,
@@ -58,7 +64,7 @@ pub(crate) struct SourceOptions {
 
 impl Default for SourceOptions {
     fn default() -> Self {
-        Self { url: None, poll_interval: Duration::from_millis(100) }
+        Self { url: None, schema: None, discovery_database: None, poll_interval: Duration::from_millis(100) }
     }
 }
 

@@ -127,7 +127,7 @@ impl LoadedConfig {
         let store = self.store().map_err(|error| problems.extend(error.problems));
         problems.extend(self.config.store.name_problem());
         let source = self.config.source.as_ref().map(|source| {
-            source.resolve(&self.origin("source.url"), &self.config.store.url, self.writers.clone())
+            source.resolve(&self.origin("source.url"), &self.config.store, self.writers.clone())
         });
         let (source, remarks) =
             source.and_then(|source| source.map_err(|problem| problems.push(problem)).ok()).unzip();

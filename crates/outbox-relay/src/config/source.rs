@@ -1,4 +1,4 @@
-//! Validates the `[source]` table, which names the outbox tables in the application's MySQL, MariaDB or SQLite databases.
+//! Validates the `[source]` table, which names the outbox tables in the application's databases.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::secret::SecretUrl;
-use outbox_sources::{Catalog, SourceError, UrlReader, writers};
+use outbox_sources::{Catalog, Settings, SourceError, UrlReader, writers};
 use outbox_sqlite::file_of_url;
 
 use super::format::SourceOptions;
 use super::secrets;
+use crate::stores::StoreOptions;
 
 /// With a longer interval, a healthy source would be reported as stalled.
 const POLL_INTERVALS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(10);
@@ -38,7 +39,10 @@ pub(crate) struct ResolvedSource {
     pub(crate) poll_interval: Duration,
     /// It is set if a client has started this process, which then manages the store.
     pub(crate) writers: Option<Writers>,
+    schema: Option<String>,
+    discovery_database: Option<String>,
     store_url: SecretUrl,
+    store_schema: String,
 }
 
 impl SourceOptions {
@@ -46,11 +50,11 @@ impl SourceOptions {
     pub(super) fn resolve(
         &self,
         origin: &str,
-        store_url: &SecretUrl,
+        store: &StoreOptions,
         writers: Option<Writers>,
     ) -> Result<(ResolvedSource, Vec<String>), String> {
         let url = self.url.clone().ok_or(
-            "source.url is missing: set it to the URL of a MySQL or SQLite database, or remove [source]",
+            "source.url is missing: set it to the URL of a PostgreSQL, MySQL or SQLite database, or remove [source]",
         )?;
         if !POLL_INTERVALS.contains(&self.poll_interval) {
             let [interval, min, max] = [self.poll_interval, *POLL_INTERVALS.start(), *POLL_INTERVALS.end()]
@@ -58,8 +62,15 @@ impl SourceOptions {
             return Err(format!("source.poll_interval is {interval}: it must be from {min} to {max}"));
         }
         let about_url = |text: String| format!("source.url ({origin}): {text}");
-        let source =
-            ResolvedSource { url, poll_interval: self.poll_interval, writers, store_url: store_url.clone() };
+        let source = ResolvedSource {
+            url,
+            poll_interval: self.poll_interval,
+            writers,
+            schema: self.schema.clone(),
+            discovery_database: self.discovery_database.clone(),
+            store_url: store.url.clone(),
+            store_schema: store.postgres.clone().unwrap_or_default().schema,
+        };
         let warnings = source.open().map_err(|error| about_url(error.to_string()))?.warnings();
         Ok((source, warnings.into_iter().map(about_url).collect()))
     }
@@ -71,7 +82,14 @@ impl ResolvedSource {
         let read_again = self.url.file().map(Path::to_owned).map(|file| -> UrlReader {
             Arc::new(move || secrets::read_url(&file).map_err(|error| error.to_string()))
         });
-        outbox_sources::open(self.url.expose(), read_again, self.store_url.expose())
+        outbox_sources::open(Settings {
+            url: self.url.expose(),
+            read_again,
+            schema: self.schema.as_deref(),
+            discovery_database: self.discovery_database.as_deref(),
+            store_url: self.store_url.expose(),
+            store_schema: &self.store_schema,
+        })
     }
 
     /// Runs an operation on the source's databases and their names, and closes the connections afterwards.
@@ -109,8 +127,12 @@ impl ResolvedSource {
     /// Fails if the application enqueues to a database that the source does not include.
     pub(crate) async fn require_writers_included(&self, catalog: &dyn Catalog) -> Result<(), String> {
         let open = |(label, url): (&'_ String, &SecretUrl)| {
-            outbox_sources::open(url.expose(), None, self.store_url.expose())
-                .map_err(|error| format!("cannot compare the database {label:?} with source.url: {error}"))
+            outbox_sources::open(Settings {
+                url: url.expose(),
+                store_url: self.store_url.expose(),
+                ..Settings::default()
+            })
+            .map_err(|error| format!("cannot compare the database {label:?} with source.url: {error}"))
         };
         let writers = self.writers.iter().flatten().map(|writer| Ok((writer.0.as_str(), open(writer)?)));
         let uncovered = writers::uncovered(catalog, writers.collect::<Result<Vec<_>, String>>()?).await;
@@ -121,7 +143,8 @@ impl ResolvedSource {
         };
         Err(format!(
             "the database {first:?}{others} has the table outbox_tasks, but the source {} does not include it, so its events and \
-             jobs would never be read. Set source.url to that database, or to a pattern that matches it on its server. If the \
+             jobs would never be read. Set source.url to that database, or to a pattern that matches it on its server. On \
+             PostgreSQL, source.schema must match too. If the \
              application does not enqueue there and that table is empty, drop it and outbox_reader",
             self.url
         ))

@@ -9,8 +9,9 @@ use tokio::time::Instant;
 
 use super::connection::{ErrorKind, fill};
 use super::pool::Pool;
-use super::url::SourceUrl;
+use super::url::MySqlUrl;
 use super::{MySqlSource, schema};
+use crate::connections::{CurrentUrl, SourceUrl};
 use crate::database::{Catalog, Location, SourceDatabase, UrlReader};
 use crate::names::Pattern;
 use crate::row::Row;
@@ -29,10 +30,11 @@ pub(crate) struct MySqlCatalog {
 
 impl MySqlCatalog {
     pub(crate) fn new(url: &str, read_again: Option<UrlReader>) -> Result<Self, SourceError> {
-        Ok(Self {
-            pool: Arc::new(Pool::new(SourceUrl::parse(url)?, read_again)),
-            visibility: Mutex::default(),
-        })
+        Ok(Self::with_url(CurrentUrl::new(MySqlUrl::parse(url)?, read_again)))
+    }
+
+    fn with_url(url: Arc<CurrentUrl<MySqlUrl>>) -> Self {
+        Self { pool: Arc::new(Pool::new(url)), visibility: Mutex::default() }
     }
 
     /// Returns whether the user has `SHOW DATABASES`, a global privilege, or a grant whose wildcard covers the pattern.
@@ -54,11 +56,11 @@ impl MySqlCatalog {
 #[async_trait]
 impl Catalog for MySqlCatalog {
     fn is_pattern(&self) -> bool {
-        self.pool.url().pattern.is_some()
+        self.pool.url.get().pattern.is_some()
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.pool.url().warnings.clone()
+        self.pool.url.get().warnings.clone()
     }
 
     fn max_connections(&self) -> usize {
@@ -70,16 +72,13 @@ impl Catalog for MySqlCatalog {
     }
 
     async fn names(&self) -> Result<Vec<String>, SourceError> {
-        let Some(pattern) = self.pool.url().pattern.clone() else { return Ok(vec![String::new()]) };
+        let Some(pattern) = self.pool.url.get().pattern.clone() else { return Ok(vec![String::new()]) };
         let rows = self.pool.acquire(None).await?.query(fill(include_str!("sql/databases.sql"), &[])).await?;
-        let mut names = rows.iter().map(|row| row.text("name")).collect::<Result<Vec<_>, _>>()?;
-        names.retain(|name| pattern.matches(name));
-        names.sort_unstable();
-        Ok(names)
+        Ok(pattern.select(rows.iter().map(|row| row.text("name")).collect::<Result<_, _>>()?))
     }
 
     async fn require_all_visible(&self) -> Result<(), SourceError> {
-        let url = self.pool.url();
+        let url = self.pool.url.get();
         let Some(pattern) = &url.pattern else { return Ok(()) };
         let recent = self.visibility.lock().filter(|(at, _)| at.elapsed() < VISIBILITY_TEST_INTERVAL);
         let (at, sees_all) = match recent {
@@ -97,7 +96,7 @@ impl Catalog for MySqlCatalog {
 
     async fn includes(&self, location: &Location) -> Result<bool, SourceError> {
         let Location::Server { database, .. } = location else { return Ok(false) };
-        if self.pool.url().pattern.as_ref().is_some_and(|pattern| !pattern.matches(database)) {
+        if self.pool.url.get().pattern.as_ref().is_some_and(|pattern| !pattern.matches(database)) {
             return Ok(false);
         }
         match self.source(database).locate().await {
@@ -113,6 +112,10 @@ impl Catalog for MySqlCatalog {
     fn source(&self, name: &str) -> Box<dyn SourceDatabase> {
         let tenant = self.is_pattern().then(|| name.to_owned());
         Box::new(MySqlSource { pool: Arc::clone(&self.pool), tenant, is_usable: false })
+    }
+
+    fn for_one_caller(&self) -> Box<dyn Catalog> {
+        Box::new(Self::with_url(Arc::clone(&self.pool.url)))
     }
 
     async fn close(&self) {

@@ -7,18 +7,13 @@ use sqlx::mysql::{MySqlConnection, MySqlDatabaseError, MySqlRow};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection as _};
 use tokio::time::{Instant, timeout};
 
-use super::url::SourceUrl;
+use super::url::MySqlUrl;
+use crate::connections::{CLOSE_TIMEOUT, CONNECT_TIMEOUT, MAX_CONNECTION_AGE, STATEMENT_TIMEOUT};
 use crate::database::Inspection;
 use crate::row::Row;
 use crate::schema::absent;
 use crate::source::SourceError;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// When an address moves to another server, open connections stay with the old one, where no statement has to fail.
-const MAX_CONNECTION_AGE: Duration = Duration::from_secs(30);
+use crate::sql::{self, Values};
 
 /// The condition `{writable}`, which every change must have, because `read_only` does not apply to a privileged user. The casts cover
 /// MariaDB 12, where `read_only` is an enumeration. Aurora's readers have `innodb_read_only`.
@@ -175,7 +170,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(url: &SourceUrl) -> Result<Self, SourceError> {
+    pub(super) async fn open(url: &MySqlUrl) -> Result<Self, SourceError> {
         // The options are built for each connection, because they cache the certificates.
         let options = url.options()?;
         let connected = timeout(CONNECT_TIMEOUT, options.connect()).await;
@@ -279,13 +274,7 @@ pub(super) fn absent_if_missing(error: MySqlError) -> SourceError {
     if error.kind == ErrorKind::MissingTable { absent() } else { error.into() }
 }
 
-/// The value of each `{name}` in a statement.
-pub(super) type Values<'v> = &'v [(&'v str, &'v (dyn Display + Sync))];
-
-/// Replaces each `{name}` in a statement. It also removes the comments, because proxies route a statement by its first word.
+/// Replaces `{writable}` and each other `{name}` in a statement.
 pub(super) fn fill(sql: &str, values: Values<'_>) -> String {
-    let lines: Vec<_> = sql.lines().filter(|line| !line.trim_start().starts_with("--")).collect();
-    values.iter().fold(lines.join("\n").replace("{writable}", WRITABLE), |sql, (name, value)| {
-        sql.replace(&format!("{{{name}}}"), &value.to_string())
-    })
+    sql::fill(&sql.replace("{writable}", WRITABLE), values)
 }

@@ -21,12 +21,13 @@ use outbox_store::sources::RowKey;
 use sqlx::mysql::MySqlRow;
 
 pub(crate) use self::catalog::MySqlCatalog;
-use self::connection::{Values, fill, identifier};
+use self::connection::{fill, identifier};
 use self::pool::{Pool, PooledConnection};
 use crate::database::{Inspection, Location, SourceDatabase};
-use crate::row::{MAX_INLINE_BYTES, Row};
+use crate::row::{MAX_INLINE_BYTES, Row, unmarked_rows};
 use crate::schema::{VERSION, absent, not_migrated};
 use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};
+use crate::sql::Values;
 
 struct MySqlSource {
     pool: Arc<Pool>,
@@ -133,14 +134,7 @@ impl Source for MySqlSource {
     async fn unmarked(&mut self, limit: usize) -> Result<Option<UnmarkedRows>, SourceError> {
         let sql =
             fill(include_str!("sql/unmarked.sql"), &[("limit", &limit), ("max_bytes", &MAX_INLINE_BYTES)]);
-        let rows = self.query(sql).await?;
-        let Some(first) = rows.first() else { return Ok(None) };
-        let token = first.optional_integer("token")?.ok_or_else(not_migrated)?;
-        let highest_held =
-            first.optional_integer("held_seq")?.zip(first.optional_integer("held_inserted_us")?);
-        let highest_held = highest_held.map(|(seq, inserted_us)| RowKey { seq, inserted_us });
-        let rows = rows.iter().map(Row::source_row).collect::<Result<_, _>>()?;
-        Ok(Some(UnmarkedRows { token, highest_held, rows }))
+        unmarked_rows(&self.query(sql).await?, false)
     }
 
     async fn bodies(&mut self, rows: &[RowKey]) -> Result<HashMap<RowKey, Body>, SourceError> {

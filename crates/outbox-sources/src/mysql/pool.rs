@@ -3,36 +3,24 @@
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
 use super::connection::Connection;
 use super::server;
-use super::url::SourceUrl;
-use crate::database::UrlReader;
+use super::url::MySqlUrl;
+use crate::connections::CurrentUrl;
 use crate::source::SourceError;
 
 pub(super) struct Pool {
-    url: Mutex<Arc<SourceUrl>>,
-    read_again: Option<UrlReader>,
-    has_connected: AtomicBool,
+    pub(super) url: Arc<CurrentUrl<MySqlUrl>>,
     /// They are used in turn, so that none reaches the server's idle timeout. Some may be waiting to be closed.
     idle: Mutex<VecDeque<Connection>>,
 }
 
 impl Pool {
-    pub(super) fn new(url: SourceUrl, read_again: Option<UrlReader>) -> Self {
-        Self {
-            url: Mutex::new(Arc::new(url)),
-            read_again,
-            has_connected: false.into(),
-            idle: Mutex::default(),
-        }
-    }
-
-    pub(super) fn url(&self) -> Arc<SourceUrl> {
-        Arc::clone(&self.url.lock())
+    pub(super) fn new(url: Arc<CurrentUrl<MySqlUrl>>) -> Self {
+        Self { url, idle: Mutex::default() }
     }
 
     /// Returns a connection to a supported server. It prefers one whose default database is that of `tenant`.
@@ -63,17 +51,7 @@ impl Pool {
     }
 
     async fn connect(&self) -> Result<Connection, SourceError> {
-        // The previous URL remains in use while its file is unreadable, for example during a rotation.
-        if self.has_connected.swap(true, Ordering::Relaxed)
-            && let Some(Ok(url)) = self.read_again.as_ref().map(|read| read())
-        {
-            let url = SourceUrl::parse(&url).map_err(|error| format!("source.url_file: {error}"))?;
-            if url.pattern.is_some() != self.url().pattern.is_some() {
-                return Err("source.url_file has gained or lost its *: restart this process".into());
-            }
-            *self.url.lock() = Arc::new(url);
-        }
-        let mut connection = Connection::open(&self.url()).await?;
+        let mut connection = Connection::open(&*self.url.for_new_connection()?).await?;
         match server::prepare(&mut connection).await {
             Ok(server) => connection.server = server,
             Err(error) => {

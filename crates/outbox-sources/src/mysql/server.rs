@@ -23,7 +23,8 @@ pub(super) async fn prepare(connection: &mut Connection) -> Result<Inspection, S
     let variables = rows.iter().map(|row| Ok((row.text("Variable_name")?, row.text("Value")?)));
     let warnings = check_variables(&variables.collect::<Result<_, SourceError>>()?)?;
     connection.require_writable().await?;
-    Ok(Inspection { server, warnings })
+    let notes = warnings.into_iter().map(|warning| ("durability of the source", warning)).collect();
+    Ok(Inspection { server, notes })
 }
 
 /// Returns the product's name and version.

@@ -7,6 +7,7 @@ use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 use url::Url;
 
+use crate::connections::SourceUrl;
 use crate::names::Pattern;
 
 const FORM: &str = "mysql://USER:PASSWORD@HOST:PORT/DATABASE";
@@ -31,7 +32,7 @@ enum SslMode {
 }
 
 /// It does not implement `Debug`, so that the password cannot be logged.
-pub(super) struct SourceUrl {
+pub(super) struct MySqlUrl {
     user: String,
     password: Option<String>,
     host: String,
@@ -43,9 +44,8 @@ pub(super) struct SourceUrl {
     pub(super) warnings: Vec<String>,
 }
 
-impl SourceUrl {
-    /// The error quotes no part of the URL except the name of a parameter.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+impl SourceUrl for MySqlUrl {
+    fn parse(text: &str) -> Result<Self, String> {
         // A URL with a socket needs no host.
         let url = Url::parse(text).or_else(|_| Url::parse(&text.replacen("@/", "@localhost/", 1)));
         let url =
@@ -83,6 +83,12 @@ impl SourceUrl {
         })
     }
 
+    fn is_pattern(&self) -> bool {
+        self.pattern.is_some()
+    }
+}
+
+impl MySqlUrl {
     /// Reads the certificates, and returns the driver's options.
     pub(super) fn options(&self) -> Result<MySqlConnectOptions, String> {
         let mut options = MySqlConnectOptions::new()

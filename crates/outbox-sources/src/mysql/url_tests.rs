@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 
 fn error_of(url: &str) -> String {
-    SourceUrl::parse(url).err().unwrap_or_else(|| panic!("{url} was accepted"))
+    MySqlUrl::parse(url).err().unwrap_or_else(|| panic!("{url} was accepted"))
 }
 
 #[test]
@@ -17,7 +17,7 @@ fn the_usual_forms_are_understood() {
         ("mysql://a%40b:p@ss:w@[::1]/my%20shop", ("a@b", Some("p@ss:w"), "[::1]", 3306, "my shop")),
         ("mysql://root:@/shop?socket=/run/mysqld/mysqld.sock", ("root", None, "localhost", 3306, "shop")),
     ] {
-        let SourceUrl { user, password, host, port, database, warnings, .. } = SourceUrl::parse(url).unwrap();
+        let MySqlUrl { user, password, host, port, database, warnings, .. } = MySqlUrl::parse(url).unwrap();
         assert_eq!((&*user, password.as_deref(), &*host, port, &*database), expected);
         assert_eq!(warnings, [""; 0]);
     }
@@ -36,7 +36,7 @@ fn the_mode_is_never_below_what_the_parameters_imply() {
         ("ssl-mode=preferred&ssl-cert=a&ssl-key=b", SslMode::Required),
     ] {
         assert_eq!(
-            SourceUrl::parse(&format!("mysql://u@db/shop?{query}")).unwrap().ssl_mode,
+            MySqlUrl::parse(&format!("mysql://u@db/shop?{query}")).unwrap().ssl_mode,
             expected,
             "{query}"
         );
@@ -64,7 +64,7 @@ fn a_demand_for_security_that_cannot_be_met_is_refused() {
 
 #[test]
 fn other_parameters_get_a_warning_without_their_value() {
-    let warnings = SourceUrl::parse("mysql://u@db/shop?charset=utf8mb4&password=hunter2").unwrap().warnings;
+    let warnings = MySqlUrl::parse("mysql://u@db/shop?charset=utf8mb4&password=hunter2").unwrap().warnings;
     assert!(
         matches!(&warnings[..], [one] if one.contains("\"password\" is ignored") && !one.contains("hunter2"))
     );
@@ -75,8 +75,8 @@ fn a_url_must_name_one_database_or_a_pattern() {
     for url in ["mysql://u@db", "mysql://u@db/"] {
         assert!(error_of(url).contains("one database"), "{url}");
     }
-    assert!(SourceUrl::parse("mysql://u:*@db/shop").unwrap().pattern.is_none());
-    assert!(SourceUrl::parse("mysql://u:*@db/tenant_*").unwrap().pattern.unwrap().matches("tenant_1"));
+    assert!(MySqlUrl::parse("mysql://u:*@db/shop").unwrap().pattern.is_none());
+    assert!(MySqlUrl::parse("mysql://u:*@db/tenant_*").unwrap().pattern.unwrap().matches("tenant_1"));
 }
 
 #[test]
@@ -88,10 +88,10 @@ fn a_password_is_read_exactly_or_refused_without_being_quoted() {
             (0..rng.random_range(1..6)).map(|_| *pieces.choose(&mut rng).unwrap()).collect();
         let encoded = utf8_percent_encode(&password, NON_ALPHANUMERIC);
         assert_eq!(
-            SourceUrl::parse(&format!("mysql://u:{encoded}@db/shop")).unwrap().password.as_ref(),
+            MySqlUrl::parse(&format!("mysql://u:{encoded}@db/shop")).unwrap().password.as_ref(),
             Some(&password)
         );
-        match SourceUrl::parse(&format!("mysql://u:{password}@db/shop")) {
+        match MySqlUrl::parse(&format!("mysql://u:{password}@db/shop")) {
             Ok(url) if password.contains("%7") => assert_eq!(url.host, "db"),
             Ok(url) => assert_eq!((url.password.as_ref(), &*url.host), (Some(&password), "db")),
             Err(error) => assert!(!error.contains("hunter"), "{password}: {error}"),

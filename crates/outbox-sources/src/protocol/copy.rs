@@ -15,7 +15,7 @@ use crate::source::{SourceError, SourceRow, UnmarkedRows};
 const MAX_BATCH_BYTES: usize = MAX_PAYLOAD_BYTES;
 
 impl Protocol<'_> {
-    /// Copies the first unmarked rows, if there are any. No position is remembered, so rows that commit late are found.
+    /// Copies the first unmarked rows, if there are any.
     pub(super) async fn copy_batch(
         &mut self,
         session: &mut Session,
@@ -23,7 +23,8 @@ impl Protocol<'_> {
     ) -> Result<Option<Turn>, Interruption> {
         // If the batch fails, its size may be the cause.
         let limit = std::mem::replace(&mut self.read_limit, 1);
-        let Some(UnmarkedRows { token: seen, highest_held, mut rows }) = self.source.unmarked(limit).await?
+        let Some(UnmarkedRows { token: seen, highest_held, mut rows, is_flushed }) =
+            self.source.unmarked(limit).await?
         else {
             (self.read_limit, self.lag) = (limit, Duration::ZERO);
             return Ok(None);
@@ -40,7 +41,9 @@ impl Protocol<'_> {
         rows.truncate(fitting_rows(&rows));
         self.read_large_bodies(&mut rows).await?;
         // A source can show a commit before it is on disk. Renewing the lease flushes it, so that a crash cannot undo a delivered event.
-        self.renew_lease(now).await?;
+        if !is_flushed {
+            self.renew_lease(now).await?;
+        }
         self.copy(session, seen, &rows).await?;
         self.copied_at = Some(now);
 

@@ -108,6 +108,8 @@ pub(crate) struct Protocol<'s> {
     /// The time of the last sweep, unless the next one should follow at once.
     swept_at: Option<Instant>,
     pub(crate) sweep_interval: Duration,
+    /// How long the last sweep took to read its marks.
+    pub(crate) marks_read_time: Duration,
     /// The time of the last turn that copied a row.
     pub(crate) copied_at: Option<Instant>,
     /// The age of the first uncopied row, as far as it is known.
@@ -137,6 +139,7 @@ impl<'s> Protocol<'s> {
             lap: None,
             swept_at: None,
             sweep_interval: MIN_SWEEP_INTERVAL,
+            marks_read_time: Duration::ZERO,
             copied_at: None,
             lag: Duration::ZERO,
         }
@@ -145,6 +148,10 @@ impl<'s> Protocol<'s> {
     /// Returns the source's name if it is a tenant.
     pub(crate) fn tenant(&self) -> Option<&str> {
         (!self.name.is_empty()).then_some(&self.name)
+    }
+
+    pub(crate) fn look_interval(&self, is_idle: bool) -> Duration {
+        self.source.look_interval(is_idle)
     }
 
     /// Hands over the previous batch, sweeps a page if that is due, and copies the next batch.

@@ -78,7 +78,9 @@ impl Protocol<'_> {
     /// Compares the next page of marks with the next page of records, and deletes the finished rows of both.
     pub(super) async fn sweep(&mut self, session: &mut Session, now: Instant) -> Result<(), Interruption> {
         let after = self.lap.map_or(i64::MIN, |lap| lap.after);
+        let started = Instant::now();
         let held = self.source.held(after, self.max_rows).await?;
+        self.marks_read_time = started.elapsed();
         session.require_agreement(held.token)?;
         let records = self.store.records(&self.name, after, self.max_rows).await?;
         let last_of_full = |page: &[RowKey]| page.get(self.max_rows - 1).map(|row| row.seq);

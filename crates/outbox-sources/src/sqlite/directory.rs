@@ -131,5 +131,9 @@ impl Catalog for Directory {
         Box::new(SqliteSource::new(self.path_of(name)))
     }
 
+    fn for_one_caller(&self) -> Box<dyn Catalog> {
+        Box::new(self.clone())
+    }
+
     async fn close(&self) {}
 }

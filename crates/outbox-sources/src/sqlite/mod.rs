@@ -179,6 +179,7 @@ impl Source for SqliteSource {
                 token: token(connection)?,
                 highest_held: highest_held(connection)?,
                 rows,
+                is_flushed: false,
             }))
         })
         .await
@@ -286,7 +287,7 @@ impl SourceDatabase for SqliteSource {
     async fn try_privileges(&mut self) -> Result<Inspection, SourceError> {
         self.unmarked(0).await?;
         self.delete(&[]).await?;
-        Ok(Inspection { server: format!("SQLite {}", rusqlite::version()), warnings: Vec::new() })
+        Ok(Inspection { server: format!("SQLite {}", rusqlite::version()), notes: Vec::new() })
     }
 }
 

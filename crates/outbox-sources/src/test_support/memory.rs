@@ -278,6 +278,7 @@ impl Source for MemorySource {
                 token: self.reported_token(world, table.token),
                 highest_held,
                 rows,
+                is_flushed: false,
             })
         };
         Ok(step(&self.world, read).await)

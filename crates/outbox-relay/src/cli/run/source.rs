@@ -85,7 +85,9 @@ impl<'a> SourceTask<'a> {
         };
         match timeout(PROBE_TIMEOUT, probe).await {
             Ok(Err(SourceError::Absent(_))) => return Err(self.source.error(&ABSENT).to_string()),
-            Ok(Err(denied @ SourceError::Denied(_))) => return Err(self.source.error(&denied).to_string()),
+            Ok(Err(error @ (SourceError::Denied(_) | SourceError::IsStore))) => {
+                return Err(self.source.error(&error).to_string());
+            }
             _ => {}
         }
         self.source.require_writers_included(catalog).await?;
@@ -117,7 +119,7 @@ pub(crate) async fn beside<T, E: From<anyhow::Error> + From<ConfigError>>(
         Readers::new(open()?, store.sources(), process, source.poll_interval, Arc::clone(status));
     let mut presence = None;
     if source.writers.is_some() {
-        let (catalog, presence) = (open()?, presence.insert(readers.presence(open()?, store)));
+        let (catalog, presence) = (open()?, presence.insert(readers.presence(store)));
         let checked = shutdown.run_until_cancelled(Box::pin(task.check_setup(&*catalog, presence))).await;
         catalog.close().await;
         checked.transpose().map_err(ConfigError::from)?;

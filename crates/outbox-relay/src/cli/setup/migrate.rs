@@ -44,7 +44,7 @@ pub(crate) enum MigrateCommand {
         #[arg(long)]
         no_transaction: bool,
 
-        /// Print the script for the source in source.url instead, with the grants for MySQL
+        /// Print the script for the source in source.url instead, with the grants
         #[arg(long, conflicts_with_all = ["after", "no_transaction"])]
         source: bool,
     },
@@ -71,7 +71,7 @@ pub(crate) async fn migrate(
         MigrateCommand::Sql { source: true, .. } => {
             let missing = || {
                 ConfigError::from(
-                    "--source needs source.url: pass --set source.url=mysql://relay@db/shop".to_owned(),
+                    "--source needs source.url: pass --set source.url=postgres://relay@db/shop, or your own database's URL".to_owned(),
                 )
             };
             let source = settings.source.as_ref().ok_or_else(missing)?;

@@ -1,5 +1,7 @@
 //! The part of `outbox check` that connects to the source or to each of its tenants, and tries the relay's privileges.
 
+use std::collections::BTreeMap;
+
 use futures_util::StreamExt;
 use outbox_admin::check::Finding;
 use outbox_admin::format::counted;
@@ -16,11 +18,11 @@ pub(crate) async fn findings(settings: &ResolvedConfig) -> Vec<Finding> {
         of_tenants.extend(uncovered.map(|problem| Finding::failed("the application's databases", problem)));
         inspection
     });
-    let (finding, warnings) = match inspected.await.flatten() {
-        Ok(found) => (Finding::passed(what, format!("connected to {}", found.server)), found.warnings),
+    let (finding, notes) = match inspected.await.flatten() {
+        Ok(found) => (Finding::passed(what, format!("connected to {}", found.server)), found.notes),
         Err(error) => (Finding::failed(what, error.to_string()), Vec::new()),
     };
-    let notes = warnings.into_iter().map(|warning| Finding::note("durability of the source", warning));
+    let notes = notes.into_iter().map(|(subject, detail)| Finding::note(subject, detail));
     std::iter::once(finding).chain(of_tenants).chain(notes).collect()
 }
 
@@ -40,7 +42,8 @@ async fn inspect_all(
     let (mut usable, mut skipped) = (Vec::new(), Vec::new());
     for (name, inspection) in inspections {
         match inspection {
-            Ok(inspection) => usable.push(inspection),
+            Ok(inspection) => usable.push((name, inspection)),
+            Err(SourceError::IsStore) => {}
             Err(SourceError::Absent(_)) => skipped.push(name),
             Err(error) => findings.push(Finding::failed(format!("tenant {name}"), error.to_string())),
         }
@@ -54,7 +57,28 @@ async fn inspect_all(
             format!("Relays skip these databases until you run `outbox migrate up`: {}", skipped.join(", "));
         findings.push(Finding::note("matches without tables", detail));
     }
-    let found =
-        usable.pop().ok_or(if is_any_broken { "none of its tenants is usable" } else { names::NO_TENANT })?;
-    Ok(Inspection { server: format!("{}, with {}", found.server, counted(count, "usable tenant")), ..found })
+    let (_, first) = usable.first().ok_or(if is_any_broken {
+        "none of its tenants is usable"
+    } else {
+        names::NO_TENANT
+    })?;
+    Ok(Inspection {
+        server: format!("{}, with {}", first.server, counted(count, "usable tenant")),
+        notes: combined_notes(&usable),
+    })
+}
+
+/// Returns each note once. It names its tenants, unless all have it.
+fn combined_notes(tenants: &[(String, Inspection)]) -> Vec<(&'static str, String)> {
+    let mut names = BTreeMap::<_, Vec<&str>>::new();
+    for (name, inspection) in tenants {
+        inspection.notes.iter().for_each(|note| names.entry(note).or_default().push(name));
+    }
+    let combine = |((subject, detail), names): (&(&'static str, String), Vec<&str>)| match names.len()
+        == tenants.len()
+    {
+        true => (*subject, detail.clone()),
+        false => (*subject, format!("{detail} This concerns: {}", names.join(", "))),
+    };
+    names.into_iter().map(combine).collect()
 }

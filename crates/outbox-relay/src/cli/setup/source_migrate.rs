@@ -48,7 +48,7 @@ async fn up_tenants(
         out::warning(format_args!("{error}"));
     }
     let (total, is_terminal) = (names.len() as u64, io::stderr().is_terminal());
-    let (mut done, mut migrated, mut failed) = (0, 0, 0);
+    let (mut done, mut migrated, mut failed, mut stores) = (0, 0, 0, 0);
     let mut results = for_each_source(catalog, names, |name, mut tenant| async move {
         names::check_source(&name)?;
         tenant.migrate().await
@@ -64,6 +64,7 @@ async fn up_tenants(
                     .iter()
                     .try_for_each(|version| out::line(format_args!("source {name}: applied {version}")))?;
             }
+            Err(SourceError::IsStore) => stores += 1,
             Err(error) => {
                 failed += 1;
                 out::error(format_args!("cannot migrate the tenant {name}: {error}"));
@@ -74,7 +75,10 @@ async fn up_tenants(
             out::progress(done, total);
         }
     }
-    out::line(format_args!("source: {}, {migrated} migrated, {failed} failed", counted(total, "tenant")))?;
+    out::line(format_args!(
+        "source: {}, {migrated} migrated, {failed} failed",
+        counted(total - stores, "tenant")
+    ))?;
     if failed > 0 {
         return Err(anyhow!(
             "{} not migrated: correct the errors above, and run `outbox migrate up` again",
@@ -103,11 +107,13 @@ impl Status {
             }
             let states = for_each_source(catalog, names, |name, mut tenant| async move {
                 match names::check_source(&name).and(tenant.schema_state().await) {
-                    Ok(state) => SchemaStatus::of(&state),
-                    Err(error) => SchemaStatus::unreadable(error.to_string()),
+                    Ok(state) => Some(SchemaStatus::of(&state)),
+                    Err(SourceError::IsStore) => None,
+                    Err(error) => Some(SchemaStatus::unreadable(error.to_string())),
                 }
             });
-            let mut tenants: Vec<_> = states.collect().await;
+            let mut tenants: Vec<_> =
+                states.filter_map(async |(name, status)| Some((name, status?))).collect().await;
             tenants.sort_by(|(one, _), (other, _)| one.cmp(other));
             let worst = tenants.iter().map(|(_, status)| status).max_by_key(|status| status.state).cloned();
             Ok::<_, SourceError>(Self {

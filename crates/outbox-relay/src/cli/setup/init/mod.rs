@@ -11,7 +11,7 @@ use anyhow::anyhow;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use outbox_admin::command_line::{CommandLine, context};
 use outbox_sinks::secret::{SecretUrl, redact_url};
-use outbox_sources::{is_mysql_url, is_sqlite_url};
+use outbox_sources::{Settings, is_mysql_url, is_postgres_url, is_sqlite_url};
 use percent_encoding::percent_decode_str;
 
 use crate::cli::shared::failure::Failure;
@@ -24,8 +24,7 @@ use template::SinkTemplate;
 const LOCAL_FILE: &str = "outbox.toml";
 const SYSTEM_FILE: &str = "/etc/outbox/outbox.toml";
 
-const SOURCE_INSERT: &str =
-    "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) VALUES ('Order', '1', '{}')";
+const SOURCE_ROW: &str = "outbox_tasks (aggregate_type, aggregate_id, payload) VALUES ('Order', '1', '{}')";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -35,11 +34,20 @@ If the URL contains a password, only you can read the file.
 Examples:
   outbox init
   outbox init --database postgres://relay@db.example.com/shop --sink kafka
-  outbox init --database mysql://relay@db.example.com/shop")]
+  outbox init --source mysql://relay@db.example.com/shop
+  outbox init --source postgres://relay@db.example.com/shop --schema 'tenant_*'")]
 pub(crate) struct InitArgs {
-    /// URL of your application's PostgreSQL, MySQL or SQLite database [default: sqlite://outbox.db]
+    /// URL of your application's PostgreSQL, MySQL or SQLite database. With --source, that of the store [default: sqlite://outbox.db]
     #[arg(long, value_name = "URL")]
     database: Option<String>,
+
+    /// Read a plain table in your application's database at this URL, and keep the store elsewhere
+    #[arg(long, value_name = "URL")]
+    source: Option<String>,
+
+    /// Schema of a PostgreSQL source, or a pattern such as 'tenant_*' [default: public]
+    #[arg(long, value_name = "NAME", requires = "source")]
+    schema: Option<String>,
 
     /// Type of the sink that receives the events
     #[arg(long, value_name = "TYPE", default_value = "file", value_parser = sink_parser())]
@@ -55,28 +63,43 @@ fn sink_parser() -> impl TypedValueParser<Value = SinkTemplate> {
 /// Runs `outbox init`.
 pub(crate) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> Result<(), Failure> {
     if !sets.is_empty() {
-        let problem = "init does not support --set: use --database and --sink, then edit the file";
+        let problem = "init does not support --set: use --database, --source and --sink, then edit the file";
         return Err(ConfigError::from(problem.to_owned()).into());
     }
     context::init(config.map(crate::text::expand_home), &[], |_| false);
-    let mut store = StoreOptions::default();
-    let source_url = args.database.as_deref().filter(|url| is_source(url));
-    if let Some(url) = args.database.as_ref().filter(|_| source_url.is_none()) {
-        store.url = SecretUrl::new(url);
-    }
-    let remarks = match source_url {
-        Some(url) => outbox_sources::open(url, None, store.url.expose())
-            .map(|catalog| catalog.warnings())
-            .map_err(|error| error.to_string()),
-        None => check_url(&store),
+    let (source_option, source_url, store_url) = match (args.source.as_deref(), args.database.as_deref()) {
+        (None, Some(url)) if is_source(url) => ("--database", Some(url), None),
+        (source_url, store_url) => ("--source", source_url, store_url),
     };
-    let remarks = remarks.map_err(|problem| ConfigError::from(format!("--database: {problem}")))?;
+    let mut store = StoreOptions::default();
+    store.url = store_url.map_or(store.url, SecretUrl::new);
+    let schema = args.schema.as_deref();
+    let of_source = source_url.map_or(Ok(Vec::new()), |url| {
+        let settings = Settings {
+            url,
+            schema,
+            store_url: store.url.expose(),
+            store_schema: "public",
+            ..Settings::default()
+        };
+        outbox_sources::open(settings).map(|catalog| catalog.warnings()).map_err(|error| error.to_string())
+    });
+    let mut remarks = Vec::new();
+    for (option, checked) in [("--database", check_url(&store)), (source_option, of_source)] {
+        let about_option = |text| format!("{option}: {text}");
+        remarks.extend(
+            checked
+                .map_err(|problem| ConfigError::from(about_option(problem)))?
+                .into_iter()
+                .map(about_option),
+        );
+    }
     let path = text::expand_home(config.unwrap_or(Path::new(LOCAL_FILE)));
-    let is_private = args.database.as_deref().is_some_and(has_password);
-    create(&path, &args.sink.render(store.url.expose(), source_url), is_private)?;
+    let is_private = [source_url, store_url].into_iter().flatten().any(has_password);
+    create(&path, &args.sink.render(store.url.expose(), source_url, schema), is_private)?;
 
     for remark in remarks {
-        out::warning(format_args!("--database: {remark}"));
+        out::warning(format_args!("{remark}"));
     }
     warn_about_environment(args);
     if config.is_none() && Path::new(SYSTEM_FILE).exists() {
@@ -90,16 +113,23 @@ pub(crate) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
             "The file contains a password, so only you can read it. If the relay runs as another user, give that user access.",
         )?;
     }
-    print_next_steps(args.sink, source_url)
+    print_next_steps(args.sink, source_url, schema.is_some())
 }
 
-/// MySQL and a pattern of files cannot be the store.
+/// MySQL and a pattern cannot be the store.
 fn is_source(url: &str) -> bool {
-    is_mysql_url(url) || is_sqlite_url(url) && url.contains('*')
+    let is_pattern = || {
+        outbox_sources::open(Settings { url, ..Settings::default() })
+            .is_ok_and(|catalog| catalog.is_pattern())
+    };
+    is_mysql_url(url) || is_sqlite_url(url) && url.contains('*') || is_pattern()
 }
 
 /// Validates the URL as loading the configuration would, and returns the warnings about it.
 fn check_url(store: &StoreOptions) -> Result<Vec<String>, String> {
+    if is_source(store.url.expose()) {
+        return Err(format!("MySQL or a pattern cannot be the store: with --source, use {URLS}"));
+    }
     let (_, database) = store
         .engine()
         .map_err(|_| format!("the URL has an unknown scheme: use {URLS}, or mysql://USER@HOST/DATABASE"))?;
@@ -143,6 +173,7 @@ fn warn_about_environment(args: &InitArgs) {
     if let Some(name) = ["OUTBOX_STORE__URL", "OUTBOX_STORE__URL_FILE"].into_iter().find(is_set) {
         out::warning(format_args!("{name} is set, and overrides the database URL in the new file"));
     } else if args.database.is_none()
+        && args.source.is_none()
         && let Some(name) = ["DATABASE_URL", "OUTBOX_STORE_URL"].into_iter().find(is_set)
     {
         out::warning(format_args!(
@@ -152,7 +183,7 @@ fn warn_about_environment(args: &InitArgs) {
     }
 }
 
-fn print_next_steps(sink: SinkTemplate, source_url: Option<&str>) -> Result<(), Failure> {
+fn print_next_steps(sink: SinkTemplate, source_url: Option<&str>, has_schema: bool) -> Result<(), Failure> {
     out::line("")?;
     if sink.has_address() {
         out::message("Set your sink's address or region under [sinks.events] in that file.")?;
@@ -174,8 +205,13 @@ fn print_next_steps(sink: SinkTemplate, source_url: Option<&str>) -> Result<(), 
     // `check` reports a source that has not been read, and `enqueue` would bypass it.
     let commands = match source_url {
         Some(url) => {
-            let client = if is_mysql_url(url) { "mysql DATABASE -e" } else { "sqlite3 FILE" };
-            [migrate, format!("{client} \"{SOURCE_INSERT}\""), run, check]
+            let client = match url {
+                _ if is_postgres_url(url) => "psql DATABASE -c",
+                _ if is_mysql_url(url) => "mysql DATABASE -e",
+                _ => "sqlite3 FILE",
+            };
+            let qualifier = if has_schema { "SCHEMA." } else { "" };
+            [migrate, format!("{client} \"INSERT INTO {qualifier}{SOURCE_ROW}\""), run, check]
         }
         None => [migrate, check, enqueue.to_string(), run],
     };

@@ -114,14 +114,16 @@ impl SinkTemplate {
     }
 
     /// Returns the whole configuration file.
-    pub(super) fn render(self, url: &str, source_url: Option<&str>) -> String {
+    pub(super) fn render(self, url: &str, source_url: Option<&str>, schema: Option<&str>) -> String {
         let Self { kind, destination, example, options } = self;
         let url = toml::Value::from(url);
+        let schema =
+            schema.map_or_else(String::new, |name| format!("\nschema = {}", toml::Value::from(name)));
         let store = match source_url.map(toml::Value::from) {
             Some(source_url) => format!(
                 "[source]
 # The database that your application writes events to. To read the URL from a file, use url_file instead.
-url = {source_url}
+url = {source_url}{schema}
 
 [store]
 # The relay copies the events here. Keep it on a persistent disk. Relays on several hosts need postgres://USER@HOST/DATABASE.

@@ -1,0 +1,160 @@
+//! The connections that the sources on one server share. The callers limit how many are in use.
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+
+use super::error::{code, timed_out};
+use super::statement::{PREAMBLE, Statement};
+use super::url::PostgresUrl;
+use crate::connections::{CLOSE_TIMEOUT, CONNECT_TIMEOUT, CurrentUrl, MAX_CONNECTION_AGE, STATEMENT_TIMEOUT};
+use crate::source::SourceError;
+
+pub(super) struct Pool {
+    pub(super) url: Arc<CurrentUrl<PostgresUrl>>,
+    /// Whether tenants share each connection, which is so for a pattern of schemas.
+    pub(super) is_shared: bool,
+    /// Whether a prepared statement has turned out to be missing or to exist already, which means that a pooler is in between.
+    is_behind_pooler: AtomicBool,
+    /// Each open connection has a permit.
+    permits: Arc<Semaphore>,
+    idle: Mutex<VecDeque<Connection>>,
+}
+
+/// The database for a request.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'t> {
+    /// `None` stands for the one in the URL.
+    pub(super) database: Option<&'t str>,
+    /// A full pool closes the connection whose source has gone longest without a row.
+    pub(super) had_row_at: Option<Instant>,
+}
+
+struct Connection {
+    driver: PgConnection,
+    database: Option<String>,
+    had_row_at: Option<Instant>,
+    opened_at: Instant,
+    prepared: HashSet<String>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Connection {
+    fn reaches(&self, target: Target<'_>) -> bool {
+        self.database.as_deref() == target.database
+    }
+
+    async fn close(self) -> Option<OwnedSemaphorePermit> {
+        // The socket is closed in any case.
+        let _ = timeout(CLOSE_TIMEOUT, self.driver.close()).await;
+        self.permit
+    }
+}
+
+impl Pool {
+    pub(super) fn new(url: Arc<CurrentUrl<PostgresUrl>>, is_shared: bool, size: usize) -> Self {
+        let permits = Arc::new(Semaphore::new(size));
+        Self { url, is_shared, is_behind_pooler: false.into(), permits, idle: Mutex::default() }
+    }
+
+    /// Runs the statement in a transaction of its own. It is prepared if the connection is likely to run it again.
+    pub(super) async fn query(
+        &self,
+        target: Target<'_>,
+        statement: &Statement<'_>,
+    ) -> Result<Vec<PgRow>, SourceError> {
+        if !self.is_shared && !self.is_behind_pooler.load(Ordering::Relaxed) {
+            let mut connection = self.acquire(target).await?;
+            let (name, text) = statement.with_parameters();
+            let is_new = connection.prepared.insert(name.clone());
+            let prepare = if is_new { format!("PREPARE {name} AS {text};") } else { String::new() };
+            let sql = format!("{}{prepare} EXECUTE {name}{}", *PREAMBLE, statement.arguments());
+            match self.send(connection, sql).await? {
+                Err(error) if matches!(&*code(&error), "26000" | "42P05") => {
+                    self.is_behind_pooler.store(true, Ordering::Relaxed);
+                }
+                rows => return Ok(rows?),
+            }
+        }
+        self.run(target, format!("{}{}", *PREAMBLE, statement.with_values())).await
+    }
+
+    /// Sends the text as it is. Several statements in it form one transaction.
+    pub(super) async fn run(&self, target: Target<'_>, sql: String) -> Result<Vec<PgRow>, SourceError> {
+        Ok(self.send(self.acquire(target).await?, sql).await??)
+    }
+
+    /// A new connection can cure an error, for example after a failover. The errors of one tenant do not cost the others theirs.
+    async fn send(
+        &self,
+        mut connection: Connection,
+        sql: String,
+    ) -> Result<sqlx::Result<Vec<PgRow>>, SourceError> {
+        let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(&mut connection.driver);
+        let rows = timeout(STATEMENT_TIMEOUT, rows)
+            .await
+            .map_err(|_| timed_out("a statement", STATEMENT_TIMEOUT))?;
+        let is_reusable = rows.as_ref().err().is_none_or(|error| {
+            self.is_shared && matches!(&*code(error), "3F000" | "42P01" | "42501" | "42703" | "55P03")
+        });
+        if is_reusable && connection.permit.is_some() {
+            self.idle.lock().push_back(connection);
+        } else {
+            Box::pin(connection.close()).await;
+        }
+        Ok(rows)
+    }
+
+    async fn acquire(&self, target: Target<'_>) -> Result<Connection, SourceError> {
+        let (permit, idle) = {
+            let mut idle = self.idle.lock();
+            let own = idle.iter().position(|connection| connection.reaches(target));
+            let permit = own.is_none().then(|| Arc::clone(&self.permits).try_acquire_owned().ok()).flatten();
+            let least_busy = (0..idle.len()).min_by_key(|index| idle[*index].had_row_at);
+            let index = own.or(least_busy.filter(|_| permit.is_none()));
+            (permit, index.and_then(|index| idle.remove(index)))
+        };
+        let permit = match idle {
+            Some(own) if own.reaches(target) && own.opened_at.elapsed() < MAX_CONNECTION_AGE => {
+                return Ok(Connection { had_row_at: target.had_row_at, ..own });
+            }
+            Some(replaced) => Box::pin(replaced.close()).await,
+            None => permit,
+        };
+        let mut options = self.url.for_new_connection()?.options.clone();
+        if let Some(database) = target.database {
+            options.connect = options.connect.database(database);
+        }
+        let driver = timeout(CONNECT_TIMEOUT, Box::pin(options.open_without_settings())).await;
+        Ok(Connection {
+            driver: driver.map_err(|_| timed_out("connecting", CONNECT_TIMEOUT))??,
+            database: target.database.map(str::to_owned),
+            had_row_at: target.had_row_at,
+            opened_at: Instant::now(),
+            prepared: HashSet::new(),
+            permit,
+        })
+    }
+
+    pub(super) fn is_connected(&self, target: Target<'_>) -> bool {
+        self.idle.lock().iter().any(|connection| connection.reaches(target))
+    }
+
+    /// Closes the idle connections.
+    pub(super) async fn close(&self) {
+        let idle = std::mem::take(&mut *self.idle.lock());
+        join_all(idle.into_iter().map(Connection::close)).await;
+    }
+
+    /// Drops the idle connections to one database.
+    pub(super) fn disconnect(&self, target: Target<'_>) {
+        self.idle.lock().retain(|connection| !connection.reaches(target));
+    }
+}

@@ -1,0 +1,1 @@
+//! Tests a source on a real server.
