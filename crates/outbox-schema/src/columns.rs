@@ -12,6 +12,8 @@ const INSERT_ONE: &str = include_str!("sql/postgres_insert_one.sql");
 pub(crate) const INSERT: &str = include_str!("sql/postgres_insert.sql");
 pub(crate) const INSERT_RETURNING: &str = include_str!("sql/postgres_insert_returning.sql");
 const INSERT_KEY: &str = include_str!("sql/postgres_insert_key.sql");
+/// Runs before a statement that needs a store, because that statement's failure would abort the transaction.
+pub(crate) const IS_SOURCE: &str = include_str!("sql/postgres_is_source.sql");
 
 /// Returns the id of the empty key in the empty queue, for [`offset`].
 pub(crate) const SELECT_SAMPLE_ID: &str = "SELECT {qualifier}outbox_id_for_key('', '')";
@@ -31,10 +33,17 @@ pub(crate) fn offset(sample_id: Uuid) -> i64 {
     last_bits(sample_id) - last_bits(stable_hash("", ""))
 }
 
-/// Returns the error for a database that lacks `outbox_id_for_key`, if the server's error has that cause.
-pub(crate) fn missing_function(sqlstate: &str, message: &str) -> Option<EnqueueError> {
-    (sqlstate == "42883" && message.contains("outbox_id_for_key"))
-        .then(|| EnqueueError::KeyIdUnavailable { reason: format!("{message}: run `outbox migrate up`") })
+/// Returns the error with its fix, if the server's error means that `outbox_id_for_key` is missing or may not read a
+/// source's offset.
+pub(crate) fn key_id_unavailable(table: &Table, sqlstate: &str, message: &str) -> Option<EnqueueError> {
+    let fix = match sqlstate {
+        "42883" if message.contains("outbox_id_for_key") => "`outbox migrate up`",
+        "42501" if message.contains("outbox_reader") => {
+            "GRANT SELECT (id_offset) ON {qualifier}outbox_reader TO your_role"
+        }
+        _ => return None,
+    };
+    Some(EnqueueError::KeyIdUnavailable { reason: format!("{message}: run {}", table.render(fix)) })
 }
 
 /// The parameters of a single event that follow its id or key, in bind order.

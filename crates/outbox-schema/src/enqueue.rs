@@ -72,8 +72,8 @@ pub struct Outbox {
 impl Outbox {
     /// Returns a handle to the outbox in `schema`. The name is quoted and used verbatim.
     ///
-    /// On PostgreSQL, pass the relay's `store.postgres.schema` setting. On MySQL, pass the name of a database. On
-    /// SQLite, pass the name of an attached database.
+    /// On PostgreSQL, pass the relay's `store.postgres.schema` or `source.schema`. On MySQL, pass the name of a
+    /// database. On SQLite, pass the name of an attached database.
     ///
     /// Prefer to keep the outbox in the same SQLite file as your own tables. The relay needs WAL mode, in
     /// which a commit to several files is not atomic. After a crash, your data could be committed without its
@@ -179,7 +179,7 @@ impl Outbox {
 
 /// Inserts one event into the outbox as part of the caller's transaction.
 ///
-/// The PostgreSQL role or MySQL user needs only `INSERT` on `outbox_tasks`. On MySQL, an idempotency key also needs
+/// The PostgreSQL role or MySQL user needs only `INSERT` on `outbox_tasks`. In a source, an idempotency key also needs
 /// `SELECT (id_offset)` on `outbox_reader`, if that column exists.
 ///
 /// If another open PostgreSQL transaction has inserted the same id or acked the job with that id, this call

@@ -8,7 +8,7 @@ use uuid::Uuid;
 pub enum Enqueued {
     /// The event was inserted with this id. The relay can deliver it once the transaction commits.
     ///
-    /// On MySQL, this is also the outcome for a repeated id, which the relay drops later.
+    /// In a source on PostgreSQL or MySQL, this is also the outcome for a repeated id, which the relay drops later.
     Inserted(Uuid),
     /// An event with this id already exists and was left unchanged. That event can be in any state. If it was
     /// cancelled, discarded or dead-lettered, it will not be delivered.

@@ -52,7 +52,7 @@ pub enum EnqueueError {
         /// The cause and its fix.
         reason: String,
     },
-    /// The job cannot be cancelled or rescheduled, because it was enqueued to MySQL, MariaDB or a SQLite source.
+    /// The job cannot be cancelled or rescheduled, because it was enqueued to a source.
     #[error(
         "cannot cancel or reschedule the job: this database is a source, and its transaction cannot change the copy \
          that the relay keeps in its store; enqueue a new job instead, and let the handler compare its payload with \

@@ -46,15 +46,20 @@
 //! enqueue it like any other event. The `outbox-worker` crate runs it. While the job waits, `cancel_job` and
 //! `reschedule_job` change it in your transaction.
 //!
+//! # Sources
+//!
+//! A *source* is an outbox table whose rows the relay copies into a separate store. The calls are the same, but
+//! `cancel_job` and `reschedule_job` return [`EnqueueError::JobInSource`]. On PostgreSQL and MySQL, these also differ:
+//!
+//! * An event that repeats an earlier call's id is [`Enqueued::Inserted`]. The relay drops it when it copies the row. Only
+//!   PostgreSQL reports a repetition within one statement of a batch as [`Enqueued::Duplicate`].
+//! * An event with an idempotency key also needs `SELECT (id_offset)` on `outbox_reader`, if that column exists.
+//!
 //! # MySQL and MariaDB
 //!
-//! On MySQL, the outbox table is a *source*, whose rows the relay copies into its store. The calls are the same, with these
-//! differences:
+//! On MySQL, the outbox table is always a source, with these further differences:
 //!
-//! * The result is never [`Enqueued::Duplicate`]. The relay drops a repeated id when it copies the row.
-//! * An event with an idempotency key also needs `SELECT (id_offset)` on `outbox_reader`, if that column exists.
 //! * A failed insert does not abort the transaction. Roll it back, or your data commits without its event.
-//! * `cancel_job` and `reschedule_job` return [`EnqueueError::JobInSource`].
 //! * A delay is rounded up to whole seconds.
 //! * An event must fit the server's `max_allowed_packet`, which is 16 MiB by default on MariaDB.
 //! * The table does not distinguish JSON from bytes. [Bytes](NewEvent::bytes) that are valid JSON keep their content type,

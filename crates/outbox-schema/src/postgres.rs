@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::batch::{self, Table};
 use crate::change::Change;
-use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, SELECT_SAMPLE_ID};
+use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, IS_SOURCE, SELECT_SAMPLE_ID};
 use crate::{EnqueueError, Enqueued, NewEvent};
 
 /// Inserts the events and returns the number of new rows.
@@ -46,14 +46,14 @@ pub(crate) async fn insert_key(
     let query =
         sqlx::query_as_with(AssertSqlSafe(columns::insert_key(table)), single_event_arguments(key, event)?);
     // Outside a transaction, the commit can fail after the server has sent the row, so read the whole response.
-    let mut rows = query.fetch_all(connection).await.map_err(key_error)?;
+    let mut rows = query.fetch_all(connection).await.map_err(|error| key_error(table, error))?;
     let (id, is_inserted) = rows.pop().ok_or(sqlx::Error::RowNotFound)?;
     Ok(batch::outcome(id, is_inserted))
 }
 
 pub(crate) async fn offset(connection: &mut PgConnection, table: &Table) -> Result<i64, EnqueueError> {
     let query = sqlx::query_scalar(AssertSqlSafe(table.render(SELECT_SAMPLE_ID)));
-    query.fetch_one(connection).await.map(columns::offset).map_err(key_error)
+    query.fetch_one(connection).await.map(columns::offset).map_err(|error| key_error(table, error))
 }
 
 pub(crate) async fn change_job(
@@ -63,16 +63,19 @@ pub(crate) async fn change_job(
     change: Change,
 ) -> Result<bool, EnqueueError> {
     let change = change.on_postgres()?;
+    if sqlx::query_scalar(IS_SOURCE).bind(table.render("{table}")).fetch_one(&mut *connection).await? {
+        return Err(EnqueueError::JobInSource);
+    }
     let query = sqlx::query_scalar(AssertSqlSafe(table.render(change.sql))).bind(id);
     // Read the whole response, as in `insert_key`.
     Ok(change.times.into_iter().fold(query, QueryScalar::bind).fetch_all(connection).await?.contains(&true))
 }
 
-fn key_error(error: sqlx::Error) -> EnqueueError {
-    let missing = error
+fn key_error(table: &Table, error: sqlx::Error) -> EnqueueError {
+    let unavailable = error
         .as_database_error()
-        .and_then(|error| columns::missing_function(&error.code()?, error.message()));
-    missing.unwrap_or_else(|| error.into())
+        .and_then(|error| columns::key_id_unavailable(table, &error.code()?, error.message()));
+    unavailable.unwrap_or_else(|| error.into())
 }
 
 fn single_event_arguments<'a>(

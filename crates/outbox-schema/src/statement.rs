@@ -80,7 +80,8 @@ pub struct EnqueueStatement {
 }
 
 impl EnqueueStatement {
-    /// Returns the PostgreSQL statement that enqueues `event`. The role needs only `INSERT` on `outbox_tasks`.
+    /// Returns the PostgreSQL statement that enqueues `event`. The role needs only `INSERT` on `outbox_tasks`. In a
+    /// source, an idempotency key also needs `SELECT (id_offset)` on `outbox_reader`.
     ///
     /// # Errors
     /// Returns an error if the event fails [validation](NewEvent::validate).
@@ -139,7 +140,7 @@ impl EnqueueStatement {
 
     /// Makes the statement insert into the outbox in `schema`. The name is quoted and used verbatim.
     ///
-    /// On PostgreSQL, pass the relay's `store.postgres.schema` setting. On SQLite, pass the name of an
+    /// On PostgreSQL, pass the relay's `store.postgres.schema` or `source.schema`. On SQLite, pass the name of an
     /// attached database, but note that a commit to several files is not atomic in WAL mode.
     ///
     /// # Errors

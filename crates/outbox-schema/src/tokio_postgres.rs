@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use crate::batch::{self, Table};
 use crate::change::{Change, RunAt};
-use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, SELECT_SAMPLE_ID};
+use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, IS_SOURCE, SELECT_SAMPLE_ID};
 use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
 /// A handle for enqueueing into an outbox in a specific schema.
@@ -39,7 +39,7 @@ pub struct Outbox {
 
 impl Outbox {
     /// Returns a handle to the outbox in `schema`, which must match the relay's `store.postgres.schema`
-    /// setting. The name is quoted and used verbatim.
+    /// or `source.schema`. The name is quoted and used verbatim.
     ///
     /// # Errors
     /// Returns [`EnqueueError::Invalid`] if the name is empty or contains NUL, and [`EnqueueError::TooLarge`]
@@ -133,7 +133,8 @@ impl Outbox {
 /// Inserts one event into the outbox as part of the caller's transaction. Outside a transaction, the event
 /// commits immediately.
 ///
-/// The PostgreSQL role needs only `INSERT` on `outbox_tasks`.
+/// The PostgreSQL role needs only `INSERT` on `outbox_tasks`. In a source, an idempotency key also needs
+/// `SELECT (id_offset)` on `outbox_reader`.
 ///
 /// If another open PostgreSQL transaction has inserted the same id or acked the job with that id, this call
 /// waits until that transaction ends. Under REPEATABLE READ or SERIALIZABLE, the call may then fail with a
@@ -170,7 +171,7 @@ pub async fn enqueue_all<C: GenericClient + Sync + ?Sized>(
 /// Returns the id of the event that has, or would have, the idempotency key `key` in `queue`. It differs between databases.
 ///
 /// # Errors
-/// Returns the database's error, or [`EnqueueError::KeyIdUnavailable`] if the outbox needs a migration.
+/// Returns the database's error, or [`EnqueueError::KeyIdUnavailable`] if a migration or a privilege is missing.
 pub async fn id_for_key<C: GenericClient + Sync + ?Sized>(
     client: &C,
     queue: &str,
@@ -186,7 +187,7 @@ pub async fn id_for_key<C: GenericClient + Sync + ?Sized>(
 /// The PostgreSQL role needs `SELECT (id, status)` and `UPDATE (status, receipt)` on `outbox_tasks`.
 ///
 /// # Errors
-/// Returns the database's error.
+/// Returns [`EnqueueError::JobInSource`] on a source, and otherwise the database's error.
 pub async fn cancel_job<C: GenericClient + Sync + ?Sized>(
     client: &C,
     id: Uuid,
@@ -220,6 +221,9 @@ async fn change_job<C: GenericClient + Sync + ?Sized>(
     change: Change,
 ) -> Result<bool, EnqueueError> {
     let change = change.on_postgres()?;
+    if client.query_typed_one(IS_SOURCE, &[(&table.render("{table}"), Type::TEXT)]).await?.try_get(0)? {
+        return Err(EnqueueError::JobInSource);
+    }
     let mut arguments: Vec<Argument<'_>> = vec![(&id, Type::UUID)];
     for time in &change.times {
         arguments.push((time, Type::INT8));
@@ -228,8 +232,8 @@ async fn change_job<C: GenericClient + Sync + ?Sized>(
 }
 
 async fn offset<C: GenericClient + Sync + ?Sized>(client: &C, table: &Table) -> Result<i64, EnqueueError> {
-    let row = client.query_typed_one(&table.render(SELECT_SAMPLE_ID), &[]).await.map_err(key_error)?;
-    Ok(columns::offset(row.try_get(0)?))
+    let row = client.query_typed_one(&table.render(SELECT_SAMPLE_ID), &[]).await;
+    Ok(columns::offset(row.map_err(|error| key_error(table, error))?.try_get(0)?))
 }
 
 /// Inserts an event that has the idempotency key `key`.
@@ -241,14 +245,16 @@ async fn insert_key<C: GenericClient + Sync + ?Sized>(
 ) -> Result<Enqueued, EnqueueError> {
     let fields = Fields::of(event);
     let arguments = single_event_arguments((&key, Type::TEXT), &fields);
-    let row = client.query_typed_one(&columns::insert_key(table), &arguments).await.map_err(key_error)?;
+    let row = client.query_typed_one(&columns::insert_key(table), &arguments).await;
+    let row = row.map_err(|error| key_error(table, error))?;
     Ok(batch::outcome(row.try_get(0)?, row.try_get(1)?))
 }
 
-fn key_error(error: tokio_postgres::Error) -> EnqueueError {
-    let missing =
-        error.as_db_error().and_then(|error| columns::missing_function(error.code().code(), error.message()));
-    missing.unwrap_or_else(|| error.into())
+fn key_error(table: &Table, error: tokio_postgres::Error) -> EnqueueError {
+    let unavailable = error
+        .as_db_error()
+        .and_then(|error| columns::key_id_unavailable(table, error.code().code(), error.message()));
+    unavailable.unwrap_or_else(|| error.into())
 }
 
 /// Inserts the events and returns the number of new rows.

@@ -9,6 +9,7 @@ type Rows = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 mod sealed {
     pub trait Engine: sqlx::Database {
         fn create_tables(pool: &sqlx::Pool<Self>) -> impl Future<Output = sqlx::Result<()>> + Send;
+        fn create_source_tables(pool: &sqlx::Pool<Self>) -> impl Future<Output = sqlx::Result<()>> + Send;
         fn rows(connection: &mut Self::Connection) -> impl Future<Output = sqlx::Result<super::Rows>> + Send;
     }
 }
@@ -29,8 +30,21 @@ impl sealed::Engine for sqlx::Postgres {
         sqlx::raw_sql(sqlx::AssertSqlSafe(script)).execute(pool).await.map(drop)
     }
 
+    async fn create_source_tables(pool: &sqlx::PgPool) -> sqlx::Result<()> {
+        sqlx::raw_sql(include_str!("../postgres-source-migrations/0002_source.sql"))
+            .execute(pool)
+            .await
+            .map(drop)
+    }
+
     async fn rows(connection: &mut sqlx::PgConnection) -> sqlx::Result<Rows> {
-        sqlx::query_as(include_str!("sql/postgres_rows.sql")).fetch_all(connection).await
+        let is_source = sqlx::query_scalar(include_str!("sql/postgres_is_source.sql")).bind("outbox_tasks");
+        let select = if is_source.fetch_one(&mut *connection).await? {
+            include_str!("sql/postgres_source_rows.sql")
+        } else {
+            include_str!("sql/postgres_rows.sql")
+        };
+        sqlx::query_as(select).fetch_all(connection).await
     }
 }
 
@@ -40,6 +54,10 @@ impl Database for sqlx::MySql {}
 #[cfg(feature = "mysql")]
 impl sealed::Engine for sqlx::MySql {
     async fn create_tables(pool: &sqlx::MySqlPool) -> sqlx::Result<()> {
+        Self::create_source_tables(pool).await
+    }
+
+    async fn create_source_tables(pool: &sqlx::MySqlPool) -> sqlx::Result<()> {
         sqlx::raw_sql(include_str!("../mysql-migrations/0002_source.sql")).execute(pool).await.map(drop)
     }
 
@@ -57,22 +75,21 @@ impl sealed::Engine for sqlx::Sqlite {
         run_sqlite_script(pool, outbox_sqlite::migrations_sql_in_transaction(0)).await
     }
 
+    async fn create_source_tables(pool: &sqlx::SqlitePool) -> sqlx::Result<()> {
+        if has_sqlite_column(pool, "status").await? {
+            let is_store = "cannot create the tables of a source: the database is already a store, so remove \
+                            `create_tables` or the migration that has created it";
+            return Err(sqlx::Error::Configuration(is_store.into()));
+        }
+        run_sqlite_script(pool, include_str!("../sqlite-source-migrations/0002_source.sql").to_owned()).await
+    }
+
     async fn rows(connection: &mut sqlx::SqliteConnection) -> sqlx::Result<Rows> {
         let is_source = has_sqlite_column(&mut *connection, "held").await?;
         let created_at = if is_source { "inserted_us / 1000" } else { "created_at" };
         let select = include_str!("sql/sqlite_rows.sql").replace("{created_at}", created_at);
         sqlx::query_as(sqlx::AssertSqlSafe(select)).fetch_all(connection).await
     }
-}
-
-#[cfg(feature = "sqlite")]
-pub(crate) async fn create_sqlite_source(pool: &sqlx::SqlitePool) -> sqlx::Result<()> {
-    if has_sqlite_column(pool, "status").await? {
-        let is_store = "cannot create the tables of a source: the database is already a store, so remove `create_tables` \
-                        or the migration that has created it";
-        return Err(sqlx::Error::Configuration(is_store.into()));
-    }
-    run_sqlite_script(pool, include_str!("../sqlite-source-migrations/0002_source.sql").to_owned()).await
 }
 
 #[cfg(feature = "sqlite")]

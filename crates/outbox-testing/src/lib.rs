@@ -21,10 +21,10 @@
 //! # }
 //! ```
 //!
-//! On SQLite, omit `create_tables` if your own migrations already create the outbox. If the file is a source, such as a
-//! tenant's, call `create_source_tables` instead.
+//! On SQLite, omit `create_tables` if your own migrations already create the outbox. If your outbox is a source,
+//! such as a tenant's, call `create_source_tables` instead.
 //!
-//! On PostgreSQL, both functions follow the `search_path`. For an outbox in a separate schema, create that
+//! On PostgreSQL, all functions follow the `search_path`. For an outbox in a separate schema, create that
 //! schema, and connect with `PgConnectOptions::options([("search_path", "messaging,public")])`.
 //!
 //! # Without sqlx 0.9
@@ -54,13 +54,12 @@ pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
     DB::create_tables(pool).await
 }
 
-/// Creates the tables of a source in a SQLite database, and switches it to WAL mode. Existing tables of a source stay.
+/// Creates the tables of a source, where [`create_tables`] would create a store's. Existing tables of a source stay.
 ///
 /// # Errors
-/// Returns the database's error, or [`sqlx::Error::Configuration`] if the database is a store.
-#[cfg(feature = "sqlite")]
-pub async fn create_source_tables(pool: &sqlx::SqlitePool) -> sqlx::Result<()> {
-    engine::create_sqlite_source(pool).await
+/// Returns the database's error, and fails if the PostgreSQL schema or SQLite database is a store.
+pub async fn create_source_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
+    DB::create_source_tables(pool).await
 }
 
 /// Returns the events and jobs in the outbox in insertion order, whatever their state.
@@ -69,8 +68,8 @@ pub async fn create_source_tables(pool: &sqlx::SqlitePool) -> sqlx::Result<()> {
 ///
 /// The table stores neither idempotency keys nor delays. To check a key, compare [`NewEvent::event_id`] with
 /// the result of `outbox_schema::id_for_key`. [`NewEvent::get_delay`] is the time from the row's creation until it is due. On
-/// PostgreSQL, that includes the time since the start of its transaction, so compare it with `>=`. On MySQL, it is rounded up to
-/// whole seconds, and a repeated id has several rows, because only the relay drops duplicates.
+/// PostgreSQL, that includes the time since the start of its transaction, so compare it with `>=`. In a source on PostgreSQL or
+/// MySQL, it is rounded up to whole seconds, and a repeated id has several rows, because only the relay drops duplicates.
 ///
 /// # Errors
 /// Returns the database's error, for example if the tables are missing.

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 #[derive(Deserialize)]
 struct Row {
-    /// On MySQL, a plain `INSERT` can leave the id to the relay.
+    /// In a source, a plain `INSERT` can leave the id to the relay.
     id: Option<Uuid>,
     idempotency_key: Option<String>,
     queue: String,

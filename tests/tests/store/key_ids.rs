@@ -18,6 +18,7 @@ use uuid::Uuid;
 use crate::enqueue::database;
 use crate::vectors::{IdCase, vectors};
 
+const POSTGRES_SOURCE: &str = include_str!("../../../migrations/postgres-source/0002_source.sql");
 const SOURCE_1: &str = include_str!("../../../migrations/sqlite-source/0001_source.sql");
 const SOURCE_2: &str = include_str!("../../../migrations/sqlite-source/0002_source.sql");
 
@@ -132,6 +133,37 @@ async fn every_call_stores_the_ids_of_the_shared_vectors_on_postgres() -> Result
                 "{call:?}"
             );
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn every_call_stores_the_ids_of_the_shared_vectors_in_a_postgres_source() -> Result<()> {
+    let mut db = database(shared(), "public").await;
+    let setup = format!(
+        r#"CREATE SCHEMA "Acme"; SET search_path = "Acme"; {POSTGRES_SOURCE}
+        GRANT USAGE ON SCHEMA "Acme" TO PUBLIC; GRANT INSERT ON outbox_tasks TO PUBLIC"#
+    );
+    sqlx::raw_sql(AssertSqlSafe(setup)).execute(&mut db.owner).await?;
+    let grant = r#"GRANT SELECT (id_offset) ON "Acme".outbox_reader TO your_role"#;
+    for call in CALLS {
+        on_postgres(call, &db.url, "Acme", NewEvent::new("Order", "without a key")).await?;
+        let error = on_postgres(call, &db.url, "Acme", event("default", KEY)).await.unwrap_err().to_string();
+        assert!(call == Call::Statement || error.ends_with(grant), "{call:?}: {error}");
+    }
+    let grant = grant.replace("your_role", "PUBLIC");
+    let setup = format!("{grant}; GRANT SELECT (id) ON outbox_tasks TO PUBLIC; TRUNCATE outbox_tasks");
+    sqlx::raw_sql(AssertSqlSafe(setup)).execute(&mut db.owner).await?;
+    for IdCase { queue, key, offset, id } in vectors().idempotent_ids {
+        sqlx::query("UPDATE outbox_reader SET id_offset = $1").bind(offset).execute(&mut db.owner).await?;
+        for call in CALLS {
+            let enqueued = on_postgres(call, &db.url, "Acme", event(&queue, &key)).await?;
+            assert_eq!(enqueued, Enqueued::Inserted(id.parse()?), "{call:?} {key:?} {offset}");
+        }
+        assert_eq!(
+            db.column("DELETE FROM outbox_tasks RETURNING id::text").await,
+            [id.as_str(); CALLS.len()]
+        );
     }
     Ok(())
 }

@@ -28,6 +28,27 @@ async fn every_field_is_read_back_on_postgres() -> Result<()> {
 }
 
 #[tokio::test]
+async fn every_field_is_read_back_on_a_postgres_source() -> Result<()> {
+    let url = shared().create_migrated_database().await?;
+    let pool = PgPool::connect(&format!("{url}?options[search_path]=acme,public")).await?;
+    assert!(create_source_tables(&pool).await.unwrap_err().to_string().contains("is a store"));
+    sqlx::raw_sql("CREATE SCHEMA acme").execute(&pool).await?;
+    create_source_tables(&pool).await?;
+    create_source_tables(&pool).await?;
+    assert!(create_tables(&pool).await.is_err());
+    check_round_trip(&pool).await?;
+
+    let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, idempotency_key, queue, priority, available_at)
+                  VALUES ('Order', '7', 'paid', NULL, NULL, 'infinity')";
+    sqlx::query(insert).execute(&pool).await?;
+    let event = enqueued(&pool).await?.pop().unwrap();
+    assert_eq!((event.get_queue(), event.get_idempotency_key()), ("default", Some("paid")));
+
+    // A source later in the search path does not make the store a source.
+    check_round_trip(&PgPool::connect(&format!("{url}?options[search_path]=public,acme")).await?).await
+}
+
+#[tokio::test]
 async fn every_field_is_read_back_on_sqlite() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let url = format!("sqlite://{}/app.db?mode=rwc", directory.path().display());

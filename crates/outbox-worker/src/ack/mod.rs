@@ -62,11 +62,24 @@ impl AckError {
 
     #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
     fn in_source() -> Self {
-        let source = "this database is a source, and its transaction cannot change the job in the relay's store; \
-                      make the writes idempotent with `processed_events::once` and the job's id, commit, and return Ok";
-        Self { is_lease_lost: false, source: source.into() }
+        Self { is_lease_lost: false, source: IN_SOURCE.into() }
+    }
+
+    /// Explains an error that means that `outbox_ack` or its schema is missing. That error has aborted the transaction, so no
+    /// query can confirm that the database is a source.
+    #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
+    fn outside_postgres_store(sqlstate: &str, message: &str) -> Option<Self> {
+        (sqlstate == "3F000" || sqlstate == "42883" && message.contains("outbox_ack")).then(|| {
+            let source =
+                format!("{IN_SOURCE}; if it is not a source, ack in the worker's database ({message})");
+            Self { is_lease_lost: false, source: source.into() }
+        })
     }
 }
+
+#[cfg(any(feature = "_postgres-store", feature = "_sqlite-store"))]
+const IN_SOURCE: &str = "this database is a source, and its transaction cannot change the job in the relay's store; \
+                         make the writes idempotent with `processed_events::once` and the job's id, commit, and return Ok";
 
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 fn postgres_statement(schema: Option<&str>) -> String {

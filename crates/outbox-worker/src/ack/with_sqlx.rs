@@ -9,7 +9,12 @@ impl Transaction for sqlx::PgTransaction<'_> {}
 impl Sealed for sqlx::PgTransaction<'_> {
     async fn execute_ack(&mut self, schema: Option<&str>, token: &str) -> Result<(), AckError> {
         let statement = sqlx::AssertSqlSafe(super::postgres_statement(schema));
-        sqlx::query(statement).bind(token).execute(&mut **self).await.map(drop).map_err(ack_error)
+        sqlx::query(statement).bind(token).execute(&mut **self).await.map(drop).map_err(|error| {
+            let outside = error
+                .as_database_error()
+                .and_then(|error| AckError::outside_postgres_store(&error.code()?, error.message()));
+            outside.unwrap_or_else(|| ack_error(error))
+        })
     }
 }
 

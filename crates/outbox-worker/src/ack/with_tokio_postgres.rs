@@ -11,9 +11,11 @@ impl Sealed for tokio_postgres::Transaction<'_> {
     async fn execute_ack(&mut self, schema: Option<&str>, token: &str) -> Result<(), AckError> {
         let result = self.query_typed(&postgres_statement(schema), &[(&token, Type::TEXT)]).await;
         result.map(drop).map_err(|error| {
-            let is_lease_lost =
-                error.as_db_error().is_some_and(|error| error.message().starts_with(LEASE_LOST));
-            AckError { is_lease_lost, source: error.into() }
+            let (sqlstate, message) =
+                error.as_db_error().map(|error| (error.code().code(), error.message())).unwrap_or_default();
+            let is_lease_lost = message.starts_with(LEASE_LOST);
+            AckError::outside_postgres_store(sqlstate, message)
+                .unwrap_or_else(|| AckError { is_lease_lost, source: error.into() })
         })
     }
 }

@@ -12,6 +12,9 @@ on_each_engine!(with_sqlx);
 
 const CREATE: &str = "CREATE TABLE effects (step TEXT)";
 const INSERT: &str = "INSERT INTO effects VALUES ($1)";
+const IN_SOURCE: &str = "PENDING 1 cannot ack the job: this database is a source, and its transaction cannot change the job in \
+                         the relay's store; make the writes idempotent with `processed_events::once` and the job's id, commit, \
+                         and return Ok";
 
 // Each driver's function writes an effect and acks. Except in the step "roll back", it then tries to commit,
 // even if the ack has failed.
@@ -155,8 +158,24 @@ async fn an_ack_in_a_sqlite_source_gives_the_reason_and_the_way_out() {
         Ok(job.ack(&mut pool.begin().await?).await?)
     });
     db.worker().await.queue(queue).run_once().await.unwrap();
-    let refused = "PENDING 1 cannot ack the job: this database is a source, and its transaction cannot change the job in \
-                   the relay's store; make the writes idempotent with `processed_events::once` and the job's id, commit, \
-                   and return Ok";
-    assert_eq!(db.jobs().await, [refused; 2]);
+    assert_eq!(db.jobs().await, [IN_SOURCE; 2]);
+}
+
+#[tokio::test]
+async fn an_ack_in_a_postgres_source_gives_the_reason_and_the_way_out() {
+    const SOURCE: &str = include_str!("../../../../migrations/postgres-source/0002_source.sql");
+    let (db, source) = (Db::sqlite().await, Db::postgres().await);
+    let setup = format!("DROP SCHEMA public CASCADE; CREATE SCHEMA public; {CREATE}; {SOURCE}");
+    with_pool!(source, pool => sqlx::raw_sql(sqlx::AssertSqlSafe(setup)).execute(pool).await.map(drop))
+        .unwrap();
+    db.enqueue(["sqlx", "tokio-postgres"].map(step)).await;
+    let queue = queue().handle(async |job: Job<Step>, source: Db| {
+        if job.args.0 == "sqlx" {
+            return Ok(sqlx_transaction(job, source).await?);
+        }
+        Ok(tokio_postgres_transaction(job, source).await?)
+    });
+    Worker::connect(&db.url).await.unwrap().state(source).queue(queue).run_once().await.unwrap();
+    let jobs = db.jobs().await;
+    assert_eq!(jobs.iter().filter(|job| job.starts_with(IN_SOURCE)).count(), 2, "{jobs:?}");
 }

@@ -220,6 +220,29 @@ async fn rusqlite_changes_jobs_and_refuses_a_time_beyond_the_limit() -> Result<(
 }
 
 #[tokio::test]
+async fn a_postgres_source_refuses_both_changes_and_keeps_the_transaction() -> Result<()> {
+    let url = shared().create_database().await?;
+    let source = sqlx::PgPool::connect(&url).await?;
+    assert!(matches!(
+        cancel_job(&mut source.acquire().await?, Uuid::nil()).await,
+        Err(EnqueueError::Database(_))
+    ));
+    outbox_testing::create_source_tables(&source).await?;
+    let mut tx = source.begin().await?;
+    let id = outbox_schema::enqueue(&mut tx, NewEvent::keyless()).await?.id();
+    assert!(matches!(cancel_job(&mut tx, id).await, Err(EnqueueError::JobInSource)));
+    assert!(matches!(reschedule_job(&mut tx, id, HOUR).await, Err(EnqueueError::JobInSource)));
+    tx.commit().await?;
+    assert_eq!(outbox_testing::enqueued(&source).await?[0].get_delay(), Duration::ZERO);
+
+    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await?;
+    tokio::spawn(connection);
+    let outbox = outbox_schema::tokio_postgres::Outbox::in_schema("public")?;
+    assert!(matches!(outbox.cancel_job(&client, id).await, Err(EnqueueError::JobInSource)));
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_sqlite_source_refuses_both_changes_and_keeps_the_transaction() -> Result<()> {
     let mut source = SqliteConnection::connect("sqlite::memory:").await?;
     assert!(matches!(cancel_job(&mut source, Uuid::nil()).await, Err(EnqueueError::Database(_))));

@@ -1,0 +1,1 @@
+../../../outbox-schema/src/sql/postgres_is_source.sql
