@@ -1,23 +1,29 @@
-//! Follows `docs/databases/mysql.md`: its commands, its SQL, and the programs that it shows from `examples/writers`.
+//! Runs the SQL of the guide and the reference for sources, and the programs for MySQL in `examples/writers`.
+//! `clients/tests/test_guides.py` follows the guide's commands on PostgreSQL.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use outbox_schema::{Enqueued, NewEvent, Outbox};
 use outbox_tests::mysql::{execute, number, shared};
+use outbox_tests::postgres;
 use outbox_tests::process::{child_command, outbox_bin};
 use serde_json::{Value, json};
-use sqlx::MySqlConnection;
+use sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-const GUIDE: &str = include_str!("../../../../docs/databases/mysql.md");
+const PAGES: &str = concat!(
+    include_str!("../../../../docs/sources.md"),
+    include_str!("../../../../docs/reference/sources.md")
+);
 const ORDERS: &str = include_str!("../../../../examples/writers/orders-mysql.sql");
 
-/// Returns the code blocks of the guide's section, which must have `N` of them.
+/// Returns the code blocks of the section, which must have `N` of them.
 fn blocks<const N: usize>(heading: &str) -> Result<[&'static str; N]> {
-    let (_, section) = GUIDE.split_once(&format!("# {heading}\n")).context("the heading is missing")?;
+    let (_, section) = PAGES.split_once(&format!("# {heading}\n")).context("the heading is missing")?;
     let section = section.split_once("\n##").map_or(section, |(section, _)| section);
     let blocks = section.split("```").skip(1).step_by(2);
     let blocks: Vec<_> = blocks.filter_map(|block| Some(block.split_once('\n')?.1)).collect();
@@ -31,7 +37,45 @@ fn output_of(command: &mut Command) -> Result<String> {
     Ok(text)
 }
 
-/// A database and a directory in which the guide's first four commands have run.
+/// Runs commands in a directory, and returns their output.
+fn shell(directory: &TempDir, commands: &str) -> Result<String> {
+    output_of(
+        child_command("bash")
+            .args(["-ec", &format!("outbox() {{ \"$RELAY\" \"$@\"; }}\n{commands}")])
+            .current_dir(directory)
+            .env("RELAY", outbox_bin()?)
+            .env("OUTBOX_HTTP__LISTEN", "off"),
+    )
+}
+
+/// Returns the only event that has been delivered since the last call.
+fn take_event(directory: &TempDir) -> Result<Value> {
+    let path = directory.path().join("events.jsonl");
+    let events = fs::read_to_string(&path)?;
+    fs::remove_file(path)?;
+    serde_json::from_str(&events).with_context(|| format!("expected one event, found: {events}"))
+}
+
+/// Follows "Repair a bad row" in a source whose next `seq` is 7.
+async fn repair_a_bad_row(
+    directory: &TempDir,
+    mut execute: impl AsyncFnMut(&'static str) -> Result<()>,
+) -> Result<()> {
+    let [bad_row, corrected_row, discard] = blocks("Repair a bad row")?;
+    execute(bad_row).await?;
+    let failed = shell(directory, "outbox run --once >/dev/null 2>&1; outbox failed list")?;
+    ensure!(failed.contains("source row 7: headers:"), "{failed}");
+
+    execute(corrected_row).await?;
+    let id =
+        failed.split_whitespace().find(|word| Uuid::try_parse(word).is_ok()).context("the id is missing")?;
+    shell(directory, &format!("{}outbox run --once", discard.replace("ID", id)))?;
+    let event = take_event(directory)?;
+    ensure!(event["aggregate_id"] == "102" && event["headers"]["tenant"] == "acme", "delivered {event}");
+    Ok(())
+}
+
+/// A MySQL source, and a directory with its configuration and store.
 struct Shop {
     database: String,
     admin: MySqlConnection,
@@ -43,45 +87,17 @@ impl Shop {
         let database = shared().create_database().await?;
         let admin = shared().connect(&database).await?;
         let shop = Self { database, admin, directory: tempfile::tempdir()? };
-        let [commands, _] = blocks("MySQL and MariaDB")?;
-        let commands = commands.replace("mysql://relay:PASSWORD@db/shop", &shared().url(&shop.database));
-        shop.shell(&commands.replace("outbox run", "outbox run --once"))?;
-        let event = shop.take_event()?;
-        ensure!(event["aggregate_id"] == "101" && event["payload"] == json!({}), "delivered {event}");
+        let url = shared().url(&shop.database);
+        shell(&shop.directory, &format!("outbox init --source '{url}'; outbox migrate up"))?;
         Ok(shop)
-    }
-
-    /// Runs commands in which `mysql shop` connects to this database, and returns their output.
-    fn shell(&self, commands: &str) -> Result<String> {
-        let functions = r#"
-            outbox() { "$RELAY" "$@"; }
-            mysql() { command "$CLIENT" --no-defaults --user=root --socket="$SOCKET" "$DATABASE" "${@:2}"; }"#;
-        output_of(
-            child_command("bash")
-                .args(["-ec", &format!("{functions}\n{commands}")])
-                .current_dir(&self.directory)
-                .env("RELAY", outbox_bin()?)
-                .env("CLIENT", shared().flavor().client())
-                .env("SOCKET", shared().socket())
-                .env("DATABASE", &self.database)
-                .env("OUTBOX_HTTP__LISTEN", "off"),
-        )
-    }
-
-    /// Returns the only event that has been delivered since the last call.
-    fn take_event(&self) -> Result<Value> {
-        let path = self.directory.path().join("events.jsonl");
-        let events = fs::read_to_string(&path)?;
-        fs::remove_file(path)?;
-        serde_json::from_str(&events).with_context(|| format!("expected one event, found: {events}"))
     }
 
     /// Runs a relay, which must deliver one event and empty the source.
     async fn deliver_one(&mut self) -> Result<Value> {
-        let output = self.shell("outbox run --once")?;
+        let output = shell(&self.directory, "outbox run --once")?;
         let rows = number(&mut self.admin, "SELECT count(*) FROM outbox_tasks").await?;
         ensure!(rows == 0, "the source still has {rows} rows: {output}");
-        self.take_event()
+        take_event(&self.directory)
     }
 }
 
@@ -136,11 +152,12 @@ async fn the_trigger_keeps_binary_payloads_and_converts_text() -> Result<()> {
 #[tokio::test]
 async fn a_command_runs_the_jobs_and_unique_jobs_merge() -> Result<()> {
     let mut shop = Shop::new().await?;
-    let [insert, work] = blocks("Run jobs")?;
-    execute(&mut shop.admin, &insert.repeat(2)).await?;
-    let output = shop.shell(work)?;
-    let runs =
-        [r#"{"to": "a@example.org"}"#, r#"{"user": 7}"#].map(|payload| output.matches(payload).count());
+    let [commands] = blocks("Run jobs")?;
+    let [_, insert, work] = commands.split('"').collect::<Vec<_>>()[..] else { bail!("{commands}") };
+    let insert = insert.replace("tenant_acme.", "").replace("gen_random_uuid", "UUID");
+    execute(&mut shop.admin, &format!("{insert}; {insert}")).await?;
+    let output = shell(&shop.directory, work)?;
+    let runs = ["welcome", "digest"].map(|job_type| output.lines().filter(|line| *line == job_type).count());
     ensure!(runs == [2, 1], "{output}");
     Ok(())
 }
@@ -148,19 +165,51 @@ async fn a_command_runs_the_jobs_and_unique_jobs_merge() -> Result<()> {
 #[tokio::test]
 async fn a_repaired_row_is_delivered_and_its_original_is_deleted() -> Result<()> {
     let mut shop = Shop::new().await?;
-    let [bad_row, corrected_row, discard] = blocks("Repair a bad row")?;
     execute(&mut shop.admin, "ALTER TABLE outbox_tasks AUTO_INCREMENT = 7").await?;
-    execute(&mut shop.admin, bad_row).await?;
-    shop.shell("outbox run --once")?;
-    let failed = shop.shell("outbox failed list")?;
-    ensure!(failed.contains("source row 7: headers:"), "{failed}");
+    repair_a_bad_row(&shop.directory, async |sql| execute(&mut shop.admin, sql).await).await?;
+    assert_eq!(number(&mut shop.admin, "SELECT count(*) FROM outbox_tasks").await?, 0);
+    Ok(())
+}
 
-    execute(&mut shop.admin, corrected_row).await?;
-    let id =
-        failed.split_whitespace().find(|word| Uuid::try_parse(word).is_ok()).context("the id is missing")?;
-    shop.shell(&discard.replace("ID", id))?;
-    let event = shop.deliver_one().await?;
-    ensure!(event["aggregate_id"] == "102" && event["headers"]["tenant"] == "acme", "delivered {event}");
+#[tokio::test]
+async fn the_grants_on_postgres_suffice_for_a_repair_and_for_the_ids_of_the_rust_library() -> Result<()> {
+    let (url, directory) = (postgres::shared().create_database().await?, tempfile::tempdir()?);
+    let name = url.rsplit('/').next().context("the database is missing")?;
+    let url_as = |role: &str| url.replace("postgres@", &format!("{role}_of_{name}@"));
+    let mut admin = PgConnection::connect(&url).await?;
+    let mut run = async |sql: &str| -> Result<()> {
+        sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(&mut admin).await?;
+        Ok(())
+    };
+    shell(&directory, &format!("outbox init --source '{url}' --schema tenant_acme; outbox migrate up"))?;
+    let config = directory.path().join("outbox.toml");
+    fs::write(&config, fs::read_to_string(&config)?.replace(&url, &url_as("relay")))?;
+    let [grants] = blocks("PostgreSQL privileges")?;
+    let grants = format!("CREATE ROLE relay LOGIN; CREATE ROLE app LOGIN; {grants}");
+    run(&grants.replace(" relay", &format!(" relay_of_{name}")).replace(" app", &format!(" app_of_{name}")))
+        .await?;
+
+    run("SET search_path = tenant_acme; ALTER TABLE outbox_tasks ALTER seq RESTART WITH 7").await?;
+    repair_a_bad_row(&directory, &mut run).await?;
+
+    let (mut app, outbox) = (PgConnection::connect(&url_as("app")).await?, Outbox::in_schema("tenant_acme")?);
+    let event =
+        |key: &str, payload: &str| NewEvent::new("Order", "101").idempotency_key(key).json_text(payload);
+    let id = outbox.enqueue(&mut app, event("paid", "1")).await?.id();
+    assert_eq!(outbox.enqueue(&mut app, event("paid", "2")).await?, Enqueued::Inserted(id));
+    let deliver_one = || -> Result<_> {
+        shell(&directory, "outbox run --once")?;
+        let event = take_event(&directory)?;
+        Ok(json!([event["id"], event["payload"]]))
+    };
+    assert_eq!(deliver_one()?, json!([id.to_string(), 1]));
+
+    run(&format!("GRANT SELECT (id) ON outbox_tasks TO app_of_{name}")).await?;
+    let outcomes =
+        outbox.enqueue_all(&mut app, [event("sent", "3"), event("sent", "4"), event("paid", "5")]).await?;
+    let sent = outcomes[0].id();
+    assert_eq!(outcomes, [Enqueued::Inserted(sent), Enqueued::Duplicate(sent), Enqueued::Inserted(id)]);
+    assert_eq!(deliver_one()?, json!([sent.to_string(), 3]));
     Ok(())
 }
 
