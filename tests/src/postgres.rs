@@ -103,6 +103,17 @@ pub fn psql(url: &str, script: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns what the servers' own version of `pg_dump` prints.
+///
+/// # Errors
+/// Returns an error if `pg_dump` is not installed or fails.
+pub fn dump(url: &str, options: &[&str]) -> anyhow::Result<String> {
+    let program = installed_bin()?.join("pg_dump");
+    let output = Command::new(program).args(options).arg(url).output().context("cannot run pg_dump")?;
+    ensure!(output.status.success(), "pg_dump: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
 /// A shell script that starts the server each time it reads a line from stdin. When stdin closes, the script
 /// stops the server and removes the server's directory, so cleanup runs even if the test process is killed.
 ///
@@ -122,6 +133,7 @@ rm -rf "$dir"
 pub struct Postgres {
     dir: PathBuf,
     port: u16,
+    options: Options,
     supervisor: Mutex<Child>,
     databases: AtomicU32,
     template: OnceCell<()>,
@@ -145,12 +157,32 @@ impl Postgres {
     /// # Errors
     /// Returns the same errors as [`Postgres::start`].
     pub fn start_with_env(options: Options, environment: &[(&str, String)]) -> anyhow::Result<Self> {
+        let initdb = ["initdb", "-U", "postgres", "--auth=trust", "--encoding=UTF8", "--locale=C"];
+        Self::start_after(&initdb, options, environment)
+    }
+
+    /// Starts a streaming standby of this server.
+    ///
+    /// # Errors
+    /// Returns an error if the base backup fails or the standby does not start.
+    pub fn start_standby(&self) -> anyhow::Result<Self> {
+        let backup =
+            ["pg_basebackup", "-d", &self.url("postgres"), "--write-recovery-conf", "--checkpoint=fast"];
+        Self::start_after(&backup, self.options.clone(), &[])
+    }
+
+    /// Starts a server on the data directory that `command` creates.
+    fn start_after(
+        command: &[&str],
+        options: Options,
+        environment: &[(&str, String)],
+    ) -> anyhow::Result<Self> {
         let dir = tempfile::Builder::new().prefix("outbox-pg").tempdir()?.keep();
         let user = server_user()?;
         if let Some((uid, gid)) = user {
             chown(&dir, Some(uid), Some(gid))?;
         }
-        initdb(&options.bin, &dir, user)?;
+        create_data_directory(command, &options.bin, &dir, user)?;
         let port = free_port()?;
         let mut supervisor = Command::new("sh");
         supervisor.arg("-c").arg(SUPERVISOR_SCRIPT).arg("sh").arg(&dir);
@@ -163,7 +195,8 @@ impl Postgres {
         }
         supervisor.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let supervisor = Mutex::new(spawn(supervisor)?);
-        let server = Self { dir, port, supervisor, databases: AtomicU32::new(0), template: OnceCell::new() };
+        let server =
+            Self { dir, port, options, supervisor, databases: AtomicU32::new(0), template: OnceCell::new() };
         server.launch()?;
         Ok(server)
     }
@@ -310,17 +343,32 @@ impl Postgres {
     /// # Errors
     /// Returns an error if the connection or `CREATE DATABASE` fails.
     pub async fn create_database_with_encoding(&self, encoding: &str) -> anyhow::Result<String> {
-        self.create_test_database(&format!("TEMPLATE template0 ENCODING '{encoding}'")).await
+        self.create_test_database(
+            &self.next_database_name(),
+            &format!("TEMPLATE template0 ENCODING '{encoding}'"),
+        )
+        .await
     }
 
-    async fn create_test_database(&self, options: &str) -> anyhow::Result<String> {
-        let name = format!("t{}", self.databases.fetch_add(1, Ordering::Relaxed));
-        self.create_named_database(&name, options).await?;
-        test_databases::drop_when_test_ends(&self.dir, self.url("postgres"), name.clone());
-        Ok(self.url(&name))
+    /// Works like [`Postgres::create_database`], with a name that no other test uses.
+    ///
+    /// # Errors
+    /// Returns an error if the connection or `CREATE DATABASE` fails.
+    pub async fn create_database_named(&self, name: &str) -> anyhow::Result<String> {
+        self.create_test_database(name, "TEMPLATE template0").await
     }
 
-    async fn create_named_database(&self, name: &str, options: &str) -> anyhow::Result<()> {
+    fn next_database_name(&self) -> String {
+        format!("t{}", self.databases.fetch_add(1, Ordering::Relaxed))
+    }
+
+    async fn create_test_database(&self, name: &str, options: &str) -> anyhow::Result<String> {
+        self.create_lasting_database(name, options).await?;
+        test_databases::drop_when_test_ends(&self.dir, self.url("postgres"), name.to_owned());
+        Ok(self.url(name))
+    }
+
+    async fn create_lasting_database(&self, name: &str, options: &str) -> anyhow::Result<()> {
         let mut admin = PgConnection::connect(&self.url("postgres")).await?;
         // Copying the files takes half the time of the default since PostgreSQL 15.
         let strategy = if admin.server_version_num() >= Some(150_000) { "STRATEGY FILE_COPY" } else { "" };
@@ -335,14 +383,14 @@ impl Postgres {
     /// Returns an error if the database cannot be created or migrated.
     pub async fn create_migrated_database(&self) -> anyhow::Result<String> {
         let migrate = async || {
-            self.create_named_database("migrated", "TEMPLATE template0").await?;
+            self.create_lasting_database("migrated", "TEMPLATE template0").await?;
             let store = PostgresStore::connect(PostgresOptions::from_url(&self.url("migrated"))?).await?;
             store.migrate().await?;
             store.close().await;
             anyhow::Ok(())
         };
         self.template.get_or_try_init(migrate).await?;
-        self.create_test_database("TEMPLATE migrated").await
+        self.create_test_database(&self.next_database_name(), "TEMPLATE migrated").await
     }
 }
 
@@ -411,14 +459,22 @@ pub(crate) fn as_user(user: Option<(u32, u32)>) -> Vec<String> {
     })
 }
 
-fn initdb(bin: &Path, dir: &Path, user: Option<(u32, u32)>) -> anyhow::Result<()> {
-    let mut args = as_user(user);
-    args.push(bin.join("initdb").to_string_lossy().into_owned());
-    let mut initdb = Command::new(&args[0]);
-    initdb.args(&args[1..]).arg("-D").arg(dir.join("data"));
-    initdb.args(["-U", "postgres", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync"]);
-    let output = initdb.current_dir("/").stdin(Stdio::null()).output().context("cannot run initdb")?;
-    ensure!(output.status.success(), "initdb: {}", String::from_utf8_lossy(&output.stderr));
+fn create_data_directory(
+    command: &[&str],
+    bin: &Path,
+    dir: &Path,
+    user: Option<(u32, u32)>,
+) -> anyhow::Result<()> {
+    let (program, mut args) = (command[0], as_user(user));
+    args.push(bin.join(program).to_string_lossy().into_owned());
+    let mut create = Command::new(&args[0]);
+    create.args(&args[1..]).args(&command[1..]).arg("--no-sync").arg("-D").arg(dir.join("data"));
+    let output = create
+        .current_dir("/")
+        .stdin(Stdio::null())
+        .output()
+        .with_context(|| format!("cannot run {program}"))?;
+    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 

@@ -33,7 +33,7 @@ impl TestDatabase {
     #[tokio::main(flavor = "current_thread")]
     async fn drop_on_server(&self) -> sqlx::Result<()> {
         let mut admin = PgConnection::connect(&self.admin_url).await?;
-        let statement = format!("DROP DATABASE {} WITH (FORCE)", self.name);
+        let statement = format!("DROP DATABASE IF EXISTS {} WITH (FORCE)", self.name);
         sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut admin).await?;
         admin.close().await
     }

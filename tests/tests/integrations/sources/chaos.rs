@@ -9,9 +9,9 @@ use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Delivery, Recorded, Reply};
 use outbox_tests::checker::{Attempt, Outcome};
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::mysql::{self, MySql};
+use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::process::Relay;
-use outbox_tests::{HANG_TIMEOUT, seed};
+use outbox_tests::{HANG_TIMEOUT, postgres, seed};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -37,7 +37,7 @@ enum Fault {
     KillReader,
     /// That relay is suspended until another one has taken over.
     FreezeReader,
-    /// The MySQL server is killed and restarted. Nothing happens to SQLite files.
+    /// The server is killed and restarted. Nothing happens to SQLite files.
     CrashSource,
     /// The store is lost with undelivered events, and is replaced by an empty one.
     DeleteStore,
@@ -159,7 +159,7 @@ impl System<'_> {
             }
             Fault::CrashSource if self.setup.kind == Kind::Files => {}
             Fault::CrashSource => {
-                self.setup.server.restart()?;
+                self.setup.server.crash_and_restart()?;
                 for source in &mut self.setup.sources {
                     source.session = Session::open(&source.url).await?;
                 }
@@ -202,7 +202,7 @@ impl System<'_> {
 
     async fn run(&mut self, duration: Duration) -> Result<()> {
         self.setup.sink.set_script(uneven_receiver(self.rng.random()));
-        let writers = Writers::start(&self.setup, self.rng.random());
+        let writers = Writers::start(&mut self.setup, self.rng.random()).await?;
         self.start_relay()?;
         self.start_relay()?;
         self.wait_for_new_delivery().await?;
@@ -235,10 +235,25 @@ impl System<'_> {
 
 /// Injects every fault at least once, and more of them until `duration` has passed.
 pub(crate) async fn run(kind: Kind, engine: Engine, duration: Duration) -> Result<()> {
+    let crashing = (kind != Kind::Files).then(|| kind.start_server()).transpose()?;
+    let server = crashing.as_deref().unwrap_or_else(|| kind.shared_server());
+    run_in(Setup::of_on(kind, server, engine, QUEUE).await?, duration).await
+}
+
+/// Works like [`run`] on a PostgreSQL source that the relays reach through PgBouncer in transaction mode.
+pub(crate) async fn run_behind_pgbouncer(kind: Kind, engine: Engine, duration: Duration) -> Result<()> {
+    // Consecutive transactions use different connections.
+    const SETTINGS: &str =
+        "pool_mode = transaction\nmin_pool_size = 3\nserver_round_robin = 1\nserver_login_retry = 1";
+    let server = postgres::start_installed();
+    let pooler = Pgbouncer::start(&server, SETTINGS)?;
+    let mut setup = Setup::of_on(kind, &server, engine, QUEUE).await?;
+    setup.set_url(pooler.url(&server.url(&setup.selector())));
+    run_in(setup, duration).await.context("behind PgBouncer")
+}
+
+async fn run_in(mut setup: Setup<'_>, duration: Duration) -> Result<()> {
     eprintln!("OUTBOX_TEST_SEED={}", seed());
-    let crashing = (kind != Kind::Files).then(|| MySql::start(&[])).transpose()?;
-    let mut setup =
-        Setup::of_on(kind, crashing.as_ref().unwrap_or_else(|| mysql::shared()), engine, QUEUE).await?;
     // With short waits, a fault is more likely to interrupt a turn.
     setup.set("OUTBOX_SOURCE__POLL_INTERVAL", "20ms".to_owned());
     let rng = StdRng::seed_from_u64(seed());

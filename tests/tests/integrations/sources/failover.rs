@@ -2,70 +2,17 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use outbox_tests::fixture::Engine;
-use outbox_tests::mysql::{self, Flavor, MySql};
+use outbox_tests::mysql::MySql;
 use outbox_tests::proxy::{Condition, Proxy};
 use outbox_tests::{HANG_TIMEOUT, postgres};
-use sqlx::{MySqlConnection, Row};
 
+use super::cluster::{Cluster, Replicated};
 use super::kinds::{Session, on_each, patterns};
 use super::setup::{Setup, source_seq, until, until_within};
 
 const MAX_SWITCHOVER_TIME: Duration = Duration::from_mins(1);
-
-/// A primary with a replica, and an address that leads to the primary.
-struct Cluster {
-    primary: MySql,
-    replica: MySql,
-    address: Proxy,
-}
-
-impl Cluster {
-    async fn start() -> Result<Self> {
-        let primary = MySql::start(&["--log-bin=binlog", "--server-id=1"])?;
-        let replica = MySql::start(&["--log-bin=binlog", "--server-id=2", "--read-only"])?;
-        let follow = match primary.flavor() {
-            Flavor::MariaDb => {
-                "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_USER = 'root', MASTER_PORT ="
-            }
-            Flavor::MySql(_) => {
-                "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_USER = 'root', SOURCE_PORT ="
-            }
-        };
-        mysql::execute(
-            &mut replica.connect("mysql").await?,
-            &format!("{follow} {}; START REPLICA", primary.port()),
-        )
-        .await?;
-        Ok(Self { address: Proxy::to(primary.port()).await?, primary, replica })
-    }
-
-    /// The relays connect as `root`, to which `read_only` does not apply.
-    async fn setup(&self, engine: Engine) -> Result<Setup<'_>> {
-        let mut setup = Setup::on(&self.primary, engine, "").await?;
-        setup.set_url(format!("mysql://root@127.0.0.1:{}/{}", self.address.port(), setup.database));
-        Ok(setup)
-    }
-
-    /// Waits until the replica has every commit of the primary, and returns a connection to it.
-    async fn catch_up(&self) -> Result<MySqlConnection> {
-        let show = if *self.primary.flavor() == Flavor::MariaDb {
-            "SHOW MASTER STATUS"
-        } else {
-            "SHOW BINARY LOG STATUS"
-        };
-        let status = sqlx::raw_sql(show).fetch_one(&mut self.primary.connect("mysql").await?).await?;
-        let [file, position] = ["File", "Position"].map(|column| status.get_unchecked::<&str, _>(column));
-        let mut replica = self.replica.connect("mysql").await?;
-        let wait = format!("SELECT MASTER_POS_WAIT('{file}', {position}, {})", HANG_TIMEOUT.as_secs());
-        ensure!(
-            mysql::number(&mut replica, &wait).await.context("replication has stopped")? >= 0,
-            "the replica lags"
-        );
-        Ok(replica)
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Switchover {
@@ -76,8 +23,8 @@ enum Switchover {
     OldServerStaysWritable,
 }
 
-async fn switch_over(engine: Engine, case: Switchover) -> Result<()> {
-    let cluster = Cluster::start().await?;
+async fn switch_over<S: Replicated>(engine: Engine, case: Switchover) -> Result<()> {
+    let cluster = Cluster::<S>::start().await?;
     let mut setup = cluster.setup(engine).await?;
     let relay = setup.store.relay("relay")?;
     setup.delivers("before", &relay).await?;
@@ -90,13 +37,14 @@ async fn switch_over(engine: Engine, case: Switchover) -> Result<()> {
         rows += 1200 + 300;
     }
     if case != Switchover::OldServerStaysWritable {
-        setup.execute("SET GLOBAL read_only = ON").await?;
+        S::make_read_only(&mut setup.sources[0].session).await?;
     }
     if case == Switchover::FullTable {
+        relay.wait_for_log("read-only", HANG_TIMEOUT).await?;
         setup.insert_many("default", 300, "n").await?;
         setup.succeeds(&["resume", "default"]).await?;
     }
-    mysql::execute(&mut cluster.catch_up().await?, "STOP REPLICA; SET GLOBAL read_only = OFF").await?;
+    cluster.catch_up().await?.execute(S::PROMOTE).await?;
     cluster.address.move_to(cluster.replica.port());
 
     let new_primary = Session::open(&cluster.replica.url(&setup.database)).await?;
@@ -117,10 +65,10 @@ async fn switch_over(engine: Engine, case: Switchover) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn delivery_resumes_within_a_minute_of_a_switchover() -> Result<()> {
-    let run =
-        async |engine, case| Box::pin(switch_over(engine, case)).await.with_context(|| format!("{case:?}"));
+pub(super) async fn switch_over_in_each_way<S: Replicated>() -> Result<()> {
+    let run = async |engine, case| {
+        Box::pin(switch_over::<S>(engine, case)).await.with_context(|| format!("{case:?}"))
+    };
     tokio::try_join!(
         run(Engine::Sqlite, Switchover::EmptyTable),
         run(Engine::Postgres, Switchover::FullTable),
@@ -130,8 +78,13 @@ async fn delivery_resumes_within_a_minute_of_a_switchover() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delivery_resumes_within_a_minute_of_a_switchover() -> Result<()> {
+    switch_over_in_each_way::<MySql>().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_privileged_relay_changes_nothing_on_a_replica() -> Result<()> {
-    let cluster = Cluster::start().await?;
+    let cluster = Cluster::<MySql>::start().await?;
     let mut setup = cluster.setup(Engine::Sqlite).await?;
     setup.insert(&[("payload", "'waiting'")]).await?;
     cluster.catch_up().await?;
@@ -160,9 +113,9 @@ async fn a_busy_privileged_relay_stops_writing_when_the_server_becomes_read_only
     until("the delivery", async || Ok(setup.sink.arrived() == 1)).await?;
     setup.execute("SET GLOBAL read_only = ON").await?;
     let state = "SELECT CAST(count(*) + 10 * sum(held) AS SIGNED) FROM outbox_tasks";
-    let before = mysql::number(&mut setup.application, state).await?;
+    let before = setup.application.number(state).await?;
     relay.wait_for_log("read-only", HANG_TIMEOUT).await?;
-    assert_eq!(mysql::number(&mut setup.application, state).await?, before);
+    assert_eq!(setup.application.number(state).await?, before);
     Ok(())
 }
 
@@ -190,7 +143,11 @@ async fn a_relay_that_cannot_reach_the_store_leaves_the_lease_to_another() -> Re
 async fn a_lease_that_ends_in_an_hour_counts_as_expired() -> Result<()> {
     on_each(patterns(), async |kind, engine| {
         let mut setup = Setup::of(kind, engine, "").await?;
-        let later = kind.dialect("UTC_TIMESTAMP() + INTERVAL 1 HOUR", "unixepoch() + 3600");
+        let later = kind.dialect(
+            "UTC_TIMESTAMP() + INTERVAL 1 HOUR",
+            "unixepoch() + 3600",
+            "now() + interval '1 hour'",
+        );
         setup.execute(&format!("UPDATE outbox_reader SET holder = 'other#1', lease_until = {later}")).await?;
         setup.insert(&[]).await?;
         setup.succeeds(&["run", "--once"]).await.map(drop)

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 
 use super::kinds::{all_kinds, on_each};
-use super::setup::{Setup, insert, stop, until};
+use super::setup::{Setup, stop, until};
 
 const TWO_TARGETS: &str = "[queues.slow]\nsink = \"null\"\n[queues.all.fan_out]\ndefault = true\nslow = true";
 
@@ -69,14 +69,14 @@ async fn events_for_customers_wait_until_a_new_store_has_endpoints() -> Result<(
     const ENDPOINT: &str = "INSERT INTO outbox_endpoints (id, queue, tenant, url, secret) VALUES ('ep', 'customers', 'acme', 'https://example.invalid', 'x')";
     on_each(all_kinds(), async |kind, engine| {
         let mut setup = Setup::of(kind, engine, CUSTOMERS).await?;
-        setup.sources.last_mut().context("no source")?.session.execute(&insert(&[])).await?;
+        setup.sources.last_mut().context("no source")?.session.execute(&kind.insert(&[])).await?;
         setup.succeeds(&["run", "--once"]).await?;
 
         setup.store = setup.empty_store().await?;
         setup.expire_lease().await?;
         setup.succeeds(&["pause", "customers"]).await?;
         // With a pattern, this tenant has never been read, and the other one stays empty.
-        let event = insert(&[("queue", "'all'"), ("headers", r#"'{"tenant": "acme"}'"#)]);
+        let event = kind.insert(&[("queue", "'all'"), ("headers", r#"'{"tenant": "acme"}'"#)]);
         setup.sources[0].session.execute(&event).await?;
         // A process without fan-out is the first to read the source.
         setup.succeeds(&["work", "mail", "--once", "--", "cat"]).await?;

@@ -13,7 +13,7 @@ use outbox_tests::{HANG_TIMEOUT, is_long_run, seed};
 
 use super::chaos;
 use super::kinds::{Kind, Session, all_kinds, on_each};
-use super::setup::{Setup, insert, until, until_within};
+use super::setup::{Setup, until, until_within};
 use super::writers::{self, Writers};
 
 const BULK_QUEUE: &str = "[queues.bulk]\nsink = \"null\"";
@@ -23,14 +23,14 @@ const LOCK_WAITS: &str = "Innodb_row_lock_waits";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn faults_cause_no_loss_or_reordering() -> Result<()> {
-    let cases = [(Kind::Single, Engine::Postgres), (Kind::Single, Engine::Sqlite)];
+    let cases = [(Kind::MySql, Engine::Postgres), (Kind::MySql, Engine::Sqlite)];
     on_each(cases, async |kind, engine| chaos::run(kind, engine, Duration::ZERO).await).await
 }
 
 /// The other tests of patterns pair the stores the other way, and the random group has all pairs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn faults_cause_no_loss_or_reordering_among_tenants_with_the_same_keys_and_ids() -> Result<()> {
-    let cases = [(Kind::Databases, Engine::Sqlite), (Kind::Files, Engine::Postgres)];
+    let cases = [(Kind::MySqlDatabases, Engine::Sqlite), (Kind::Files, Engine::Postgres)];
     on_each(cases, async |kind, engine| chaos::run(kind, engine, Duration::ZERO).await).await
 }
 
@@ -39,7 +39,7 @@ async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
     setup.set("OUTBOX_SOURCE__POLL_INTERVAL", "5ms".to_owned());
     // Half of the events take long enough for their rows to be marked.
     setup.sink.set_script(|delivery| Reply::AckAfter(Duration::from_millis(delivery.number % 2 * 50)));
-    let writers = Writers::start(setup, seed());
+    let writers = Writers::start(setup, seed()).await?;
     let mut open = Session::open(&setup.sources[0].url).await?;
     open.execute("BEGIN").await?;
     for name in ["first", "second"] {
@@ -52,7 +52,7 @@ async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
                 .with_context(|| relay.log())?;
             // A suspended relay holds no lock in the source, wherever it stops.
             relay.pause();
-            open.execute(&insert(&[])).await?;
+            open.execute(&setup.kind.insert(&[])).await?;
             relay.resume();
         }
         setup.succeeds(&["pause", "default"]).await?;
@@ -62,11 +62,7 @@ async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
         drop(relay);
         let sessions =
             format!("SELECT count(*) FROM information_schema.processlist WHERE user = '{}'", setup.database);
-        until(
-            "the session to end",
-            async || Ok(mysql::number(&mut setup.application, &sessions).await? == 0),
-        )
-        .await?;
+        until("the session to end", async || Ok(setup.application.number(&sessions).await? == 0)).await?;
         setup.expire_lease().await?;
     }
     let attempts = writers.stop().await?;
@@ -79,8 +75,8 @@ async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inserts_never_wait_for_the_relay() -> Result<()> {
     let server = MySql::start(&[])?;
-    // A SQLite file has one lock for all writers.
-    let cases = all_kinds().into_iter().filter(|&(kind, _)| kind != Kind::Files);
+    // A SQLite file has one lock for all writers, and PostgreSQL has no counter of lock waits.
+    let cases = all_kinds().into_iter().filter(|&(kind, _)| kind.dialect(true, false, false));
     on_each(cases, async |kind, engine| {
         let mut setup = Setup::of_on(kind, &server, engine, "").await?;
         setup.use_least_privileges().await?;
@@ -105,8 +101,8 @@ async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
     const POLL_SECONDS: u64 = 10;
     // With one poll per batch of 1,000 rows, this backlog would take longer than the timeout.
     let rows = i64::try_from(HANG_TIMEOUT.as_secs() / POLL_SECONDS + 2)? * 1000;
-    // This takes much CPU time, so only a long run repeats it with tenants.
-    for (kind, engine) in all_kinds().into_iter().filter(|&(kind, _)| kind == Kind::Single || is_long_run()) {
+    // This takes much CPU time, so only a long run repeats it with the other kinds.
+    for (kind, engine) in all_kinds().into_iter().filter(|&(kind, _)| kind == Kind::MySql || is_long_run()) {
         let mut setup = Setup::of(kind, engine, BULK_QUEUE).await?;
         setup.set("OUTBOX_SOURCE__POLL_INTERVAL", format!("{POLL_SECONDS}s"));
         setup.insert_many("bulk", rows, "n").await?;
@@ -179,7 +175,7 @@ async fn peak_kib(engine: Engine, rows: i64, bytes: i64) -> Result<i64> {
     for (condition, command) in [("held = 0", "resume"), ("held = 1", "pause")] {
         let exists =
             format!("SELECT count(*) FROM (SELECT seq FROM outbox_tasks WHERE {condition} LIMIT 1) found");
-        let is_gone = async || Ok(mysql::number(&mut setup.application, &exists).await? == 0);
+        let is_gone = async || Ok(setup.application.number(&exists).await? == 0);
         until_within(DRAIN_TIMEOUT, condition, is_gone).await.with_context(|| relay.log())?;
         setup.succeeds(&[command, "bulk"]).await?;
     }

@@ -1,7 +1,7 @@
 //! Tests whole `outbox` processes with sources on real servers and in SQLite files.
 
 mod chaos;
-mod commands;
+mod cluster;
 mod crates;
 mod failover;
 mod fan_out;
@@ -10,9 +10,11 @@ mod kinds;
 mod limit_overrides;
 mod load;
 mod mysql;
+mod postgres;
 mod recovery;
 mod restores;
 mod rows;
+mod servers;
 mod setup;
 mod stalls;
 mod tenant_stalls;

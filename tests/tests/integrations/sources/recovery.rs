@@ -3,9 +3,8 @@
 use anyhow::Result;
 use outbox_sinks::scripted::Reply;
 use outbox_tests::fixture::Engine;
-use outbox_tests::mysql;
 
-use super::kinds::{all_kinds, on_each};
+use super::kinds::{Kind, Session, all_kinds, on_each};
 use super::setup::{Setup, source_seq, stop, until};
 
 const RUN_ONCE: &[&str] = &["run", "--once"];
@@ -71,7 +70,12 @@ async fn the_position_of_events_keeps_rising_in_a_new_store() -> Result<()> {
             setup.store = setup.empty_store().await?;
             setup.expire_lease().await?;
             for seq in seqs {
-                setup.insert(&[("seq", seq)]).await?;
+                if kind.is_postgres() {
+                    setup.execute(&format!("SELECT setval('outbox_tasks_seq_seq', {seq}, false)")).await?;
+                    setup.insert(&[]).await?;
+                } else {
+                    setup.insert(&[("seq", seq)]).await?;
+                }
             }
             setup.succeeds(RUN_ONCE).await?;
         }
@@ -92,13 +96,16 @@ const BACK_UP_MYSQL: &str = "
 const RESTORE_MYSQL: &str = "
     RENAME TABLE outbox_tasks TO lost_tasks, old_tasks TO outbox_tasks,
                  outbox_reader TO lost_reader, old_reader TO outbox_reader";
-const BACK_UP_SQLITE: &str = "CREATE TABLE old_reader AS SELECT * FROM outbox_reader";
+const BACK_UP_READER: &str = "CREATE TABLE old_reader AS SELECT * FROM outbox_reader";
 /// The backup had only the first row, which has not changed since.
 const RESTORE_SQLITE: &str = "
     BEGIN IMMEDIATE;
     DELETE FROM outbox_tasks WHERE seq > 1; UPDATE sqlite_sequence SET seq = 1;
     REPLACE INTO outbox_reader SELECT * FROM old_reader;
     COMMIT";
+const RESTORE_POSTGRES: &str = "
+    DELETE FROM outbox_tasks WHERE seq > 1; SELECT setval('outbox_tasks_seq_seq', 1);
+    DELETE FROM outbox_reader; INSERT INTO outbox_reader SELECT * FROM old_reader";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_source_loses_no_row_that_reuses_a_seq() -> Result<()> {
@@ -110,17 +117,23 @@ async fn a_restored_source_loses_no_row_that_reuses_a_seq() -> Result<()> {
             setup.insert(&[("payload", payload)]).await?;
             setup.until_rows("held", held, &relay).await?;
             if held == 1 {
-                setup.execute(kind.dialect(BACK_UP_MYSQL, BACK_UP_SQLITE)).await?;
+                setup.execute(kind.dialect(BACK_UP_MYSQL, BACK_UP_READER, BACK_UP_READER)).await?;
             }
         }
-        setup.execute(kind.dialect(RESTORE_MYSQL, RESTORE_SQLITE)).await?;
+        setup.execute(kind.dialect(RESTORE_MYSQL, RESTORE_SQLITE, RESTORE_POSTGRES)).await?;
         setup.insert(&[("payload", "'4'")]).await?;
         assert_eq!(setup.rows("seq = 2").await?, 1);
         setup.succeeds(&["resume", "default"]).await?;
         setup.until_empty(&relay).await?;
 
         let truncate = "DELETE FROM outbox_tasks; DELETE FROM sqlite_sequence";
-        setup.execute(kind.dialect("TRUNCATE outbox_tasks", truncate)).await?;
+        setup
+            .execute(kind.dialect(
+                "TRUNCATE outbox_tasks",
+                truncate,
+                "TRUNCATE outbox_tasks RESTART IDENTITY",
+            ))
+            .await?;
         setup.delivers("5", &relay).await?;
         setup.until_empty(&relay).await?;
         assert_eq!(setup.payloads(), ["1", "2", "3", "4", "5"]);
@@ -133,6 +146,9 @@ const KEEP_ROWS_MYSQL: &str =
     "CREATE TRIGGER keep_rows BEFORE DELETE ON outbox_tasks FOR EACH ROW SIGNAL SQLSTATE '45000'";
 const KEEP_ROWS_SQLITE: &str =
     "CREATE TRIGGER keep_rows BEFORE DELETE ON outbox_tasks BEGIN SELECT raise(ABORT, 'no'); END";
+const KEEP_ROWS_POSTGRES: &str = "
+    CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no'; END $$;
+    CREATE TRIGGER keep_rows BEFORE DELETE ON outbox_tasks FOR EACH ROW EXECUTE FUNCTION refuse()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_that_retention_deletes_before_its_row_is_not_copied_again() -> Result<()> {
@@ -145,14 +161,14 @@ async fn an_event_that_retention_deletes_before_its_row_is_not_copied_again() ->
         let mut relay = setup.store.relay("first")?;
         setup.insert(&[]).await?;
         until("the delivery", async || Ok(setup.sink.held() == setup.sources.len())).await?;
-        setup.execute(kind.dialect(KEEP_ROWS_MYSQL, KEEP_ROWS_SQLITE)).await?;
+        setup.execute(kind.dialect(KEEP_ROWS_MYSQL, KEEP_ROWS_SQLITE, KEEP_ROWS_POSTGRES)).await?;
         setup.sink.answer_held(|_| Some(Reply::Ack));
         setup.until_stored("TRUE", 0, &relay).await?;
         relay.kill();
         assert_eq!(setup.rows("TRUE").await?, 1);
 
         setup.sink.set_script(|_| Reply::Ack);
-        setup.execute("DROP TRIGGER keep_rows").await?;
+        setup.execute(&format!("DROP TRIGGER keep_rows {}", kind.dialect("", "", "ON outbox_tasks"))).await?;
         setup.expire_lease().await?;
         setup.succeeds(RUN_ONCE).await?;
         assert_eq!((setup.payloads().len(), setup.rows("TRUE").await?), (1, 0));
@@ -182,23 +198,27 @@ async fn cancel_reaches_a_backlog_of_several_batches() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_on_a_finished_row_holds_up_no_other_row() -> Result<()> {
-    let mut setup = Setup::new(Engine::Sqlite, "").await?;
-    setup.use_least_privileges().await?;
-    setup.succeeds(&["pause", "default"]).await?;
-    setup.insert_many("default", 2, "n").await?;
-    setup.succeeds(RUN_ONCE).await?;
-    assert_eq!(setup.rows("held").await?, 2);
-    let mut session = setup.server.connect(&setup.database).await?;
-    mysql::execute(&mut session, "BEGIN; SELECT seq FROM outbox_tasks WHERE seq = 1 LOCK IN SHARE MODE")
-        .await?;
+    on_each([(Kind::MySql, Engine::Sqlite), (Kind::Postgres, Engine::Sqlite)], async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
+        setup.use_least_privileges().await?;
+        setup.succeeds(&["pause", "default"]).await?;
+        setup.insert(&[]).await?;
+        setup.insert(&[]).await?;
+        setup.succeeds(RUN_ONCE).await?;
+        assert_eq!(setup.rows("held").await?, 2);
+        let mut session = Session::open(&setup.sources[0].url).await?;
+        let lock = kind.dialect("LOCK IN SHARE MODE", "", "FOR SHARE");
+        session.execute(&format!("BEGIN; SELECT seq FROM outbox_tasks WHERE seq = 1 {lock}")).await?;
 
-    setup.succeeds(&["resume", "default"]).await?;
-    setup.store.execute("DELETE FROM outbox_tasks").await?;
-    let relay = setup.store.relay("relay")?;
-    setup.until_rows("TRUE", 1, &relay).await?;
-    setup.delivers("later", &relay).await?;
-    mysql::execute(&mut session, "COMMIT").await?;
-    setup.until_empty(&relay).await?;
-    assert!(!relay.log().contains("cannot read the source"), "{}", relay.log());
-    Ok(())
+        setup.succeeds(&["resume", "default"]).await?;
+        setup.store.execute("DELETE FROM outbox_tasks").await?;
+        let relay = setup.store.relay("relay")?;
+        setup.until_rows("TRUE", 1, &relay).await?;
+        setup.delivers("later", &relay).await?;
+        session.execute("COMMIT").await?;
+        setup.until_empty(&relay).await?;
+        assert!(!relay.log().contains("cannot read the source"), "{}", relay.log());
+        Ok(())
+    })
+    .await
 }

@@ -11,7 +11,7 @@ const RUN_ONCE: &[&str] = &["run", "--once"];
 
 /// A dump creates the triggers of a SQLite file after its rows.
 async fn allow_marked_inserts(setup: &mut Setup<'_>) -> Result<()> {
-    setup.execute(setup.kind.dialect("", "DROP TRIGGER outbox_insert_guard")).await
+    setup.execute(setup.kind.dialect("", "DROP TRIGGER outbox_insert_guard", "")).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -22,16 +22,22 @@ async fn a_restore_in_chunks_beside_a_new_store_delivers_every_row_in_order() ->
         let mut setup = Setup::of(kind, engine, "").await?;
         allow_marked_inserts(&mut setup).await?;
         setup.insert_many("default", CHUNKS * CHUNK_ROWS, "n").await?;
+        // PostgreSQL renumbers the rows of a statement that inserts several.
+        let first = setup.sources[0].session.number("SELECT min(seq) FROM outbox_tasks").await?;
         // The last rows of the last chunk had not been copied.
         let dump = format!(
-            "UPDATE outbox_tasks SET held = seq <= {}; CREATE TABLE dump AS SELECT * FROM outbox_tasks",
-            CHUNKS * CHUNK_ROWS - 50
+            "UPDATE outbox_tasks SET held = seq < {}; CREATE TABLE dump AS SELECT * FROM outbox_tasks",
+            first + CHUNKS * CHUNK_ROWS - 50
         );
         setup.execute(&format!("{dump}; DELETE FROM outbox_tasks")).await?;
         let relay = setup.store.relay("relay")?;
         for chunk in 0..CHUNKS {
-            let range = format!("seq BETWEEN {} AND {}", chunk * CHUNK_ROWS + 1, (chunk + 1) * CHUNK_ROWS);
-            setup.execute(&format!("INSERT INTO outbox_tasks SELECT * FROM dump WHERE {range}")).await?;
+            let range =
+                format!("seq - {first} BETWEEN {} AND {}", chunk * CHUNK_ROWS, (chunk + 1) * CHUNK_ROWS - 1);
+            let overriding = kind.overriding_seq();
+            setup
+                .execute(&format!("INSERT INTO outbox_tasks {overriding} SELECT * FROM dump WHERE {range}"))
+                .await?;
             setup.until_empty(&relay).await?;
         }
         let mut delivered = setup.sink.delivered();
@@ -50,7 +56,11 @@ async fn a_row_is_delivered_whatever_mark_it_is_inserted_with() -> Result<()> {
         setup.use_least_privileges().await?;
         allow_marked_inserts(&mut setup).await?;
         setup.insert(&[("aggregate_id", "'later'"), kind.in_an_hour()]).await?;
-        let marks = kind.dialect(&["0", "1", "2", "-1"][..], &["0", "1", "2", "-1", "0.5", "'yes'"]);
+        let marks = kind.dialect(
+            &["0", "1", "2", "-1"][..],
+            &["0", "1", "2", "-1", "0.5", "'yes'"],
+            &["FALSE", "TRUE"],
+        );
         for (index, held) in marks.iter().enumerate() {
             setup.insert(&[("held", held)]).await?;
             setup.succeeds(RUN_ONCE).await?;
@@ -69,7 +79,7 @@ async fn a_tenant_without_the_readers_row_is_read_unless_its_rows_may_come_from_
         setup.execute("DELETE FROM outbox_reader").await?;
         setup.succeeds(RUN_ONCE).await?;
         setup.succeeds(&["check"]).await?;
-        for restored in [("held", "1"), ("inserted_us", "1700000000000000")] {
+        for restored in [("held", "TRUE"), ("inserted_us", "1700000000000000")] {
             setup.insert(&[restored]).await?;
             let relay = setup.store.relay(restored.0)?;
             relay.wait_for_log("migrate up", HANG_TIMEOUT).await?;
@@ -91,7 +101,7 @@ async fn a_tenant_without_the_readers_row_is_read_unless_its_rows_may_come_from_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_that_may_not_insert_the_readers_row_names_both_ways_out() -> Result<()> {
     const FIXES: &[&str] = &["GRANT INSERT ON outbox_reader", "outbox migrate up"];
-    let mut setup = Setup::of(Kind::Single, Engine::Sqlite, "").await?;
+    let mut setup = Setup::of(Kind::MySql, Engine::Sqlite, "").await?;
     setup.use_least_privileges().await?;
     setup.execute("DELETE FROM outbox_reader").await?;
     setup.exits(&["check"], 1, FIXES).await?;

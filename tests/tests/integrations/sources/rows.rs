@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::kinds::{Kind, Session, Source, all_kinds, on_each};
-use super::setup::{Columns, Setup, header, insert, source_seq};
+use super::kinds::{Columns, Kind, Session, Source, all_kinds, on_each};
+use super::setup::{Setup, header, source_seq};
 
 /// Lets valid rows pass the invalid ones, which have the same key.
 const SKIP: &str = "on_failed = \"skip\"";
@@ -21,15 +21,18 @@ const MAIL_QUEUE: &str = "[queues.mail]\nworkers = true";
 type InvalidRow = (Columns<'static>, &'static str);
 
 const INVALID_ROWS: &[InvalidRow] = &[
-    (&[("headers", "'{'")], "headers: "),
     (&[("headers", "'[]'")], "headers: "),
     (&[("headers", r#"'{"a": 1}'"#)], "headers: "),
-    (&[("id", "'17'")], "id: "),
     (&[("aggregate_type", "''")], "aggregate_type: "),
-    (&[("priority", "1 << 40")], "priority: "),
     (&[("max_retries", "-1")], "max_retries: "),
     (&[("inserted_us", "0")], "inserted_us: "),
     (&[("event_type", "'vetoed'")], "the store rejected it: "),
+];
+/// The types of PostgreSQL's columns reject these.
+const MISTYPED_ROWS: &[InvalidRow] = &[
+    (&[("headers", "'{'")], "headers: "),
+    (&[("id", "'17'")], "id: "),
+    (&[("priority", "1 << 40")], "priority: "),
 ];
 const INVALID_MYSQL_ROWS: &[InvalidRow] = &[
     (&[("payload", "REPEAT('x', 20 << 20)")], "payload: "),
@@ -46,10 +49,19 @@ const INVALID_SQLITE_ROWS: &[InvalidRow] = &[
     (&[("event_type", "hex(zeroblob(200))")], "event_type: "),
     (&[("available_at", "1 << 60")], "available_at: "),
 ];
+const INVALID_POSTGRES_ROWS: &[InvalidRow] = &[
+    (&[("payload", "repeat('x', 20 << 20)::bytea")], "payload: "),
+    (&[("payload", "'1'"), ("json", "'2'")], "payload"),
+    (&[("id", ID), ("idempotency_key", "'paid'")], "idempotency_key"),
+    (&[("aggregate_id", "repeat('k', 5000)")], "aggregate_id: "),
+    (&[("event_type", "repeat('é', 200)")], "event_type: "),
+    (&[("available_at", "'infinity'")], "available_at: "),
+    (&[("available_at", "'294276-01-01 UTC'")], "available_at: "),
+];
 
 /// Makes MySQL truncate a value that is too long.
 async fn leave_strict_mode(setup: &mut Setup<'_>) -> Result<()> {
-    setup.execute(setup.kind.dialect("SET sql_mode = ''", "")).await
+    setup.execute(setup.kind.dialect("SET sql_mode = ''", "", "")).await
 }
 
 /// Makes the store reject events of the type `vetoed`.
@@ -76,7 +88,12 @@ async fn an_invalid_row_is_a_dead_letter_and_stays_until_that_is_discarded() -> 
     on_each(all_kinds(), async |kind, engine| {
         let mut setup = Setup::of(kind, engine, SKIP).await?;
         add_veto(&mut setup.store).await?;
-        let rows = [INVALID_ROWS, kind.dialect(INVALID_MYSQL_ROWS, INVALID_SQLITE_ROWS)].concat();
+        let rows = [
+            INVALID_ROWS,
+            kind.dialect(MISTYPED_ROWS, MISTYPED_ROWS, &[]),
+            kind.dialect(INVALID_MYSQL_ROWS, INVALID_SQLITE_ROWS, INVALID_POSTGRES_ROWS),
+        ]
+        .concat();
         leave_strict_mode(&mut setup).await?;
         for (index, (columns, _)) in rows.iter().enumerate() {
             setup.insert(columns).await?;
@@ -101,7 +118,7 @@ async fn an_invalid_row_is_a_dead_letter_and_stays_until_that_is_discarded() -> 
                     ensure!(error.starts_with(&start) && error.contains(text), "{error}");
                 }
             }
-            assert_eq!(setup.rows("LENGTH(payload) = 20 << 20").await?, 1);
+            assert_eq!(setup.rows(&format!("LENGTH({}) = 20 << 20", kind.payload_column())).await?, 1);
             setup.succeeds(&[command, &["--queue", "default", "--yes"]].concat()).await?;
         }
         setup.until_empty(&relay).await?;
@@ -117,8 +134,8 @@ async fn rows_that_cannot_be_delivered_hold_up_only_their_own_keys() -> Result<(
         let mut setup = Setup::of(kind, engine, "on_failed = \"block\"").await?;
         leave_strict_mode(&mut setup).await?;
         setup.insert(&[("queue", "'unknown'")]).await?;
-        setup.insert(&[("queue", &kind.repeat("'q'", 500)), ("aggregate_id", "'3'")]).await?;
-        setup.insert(&[("headers", "'{'")]).await?;
+        setup.insert(&[("queue", &format!("'{}'", "q".repeat(500))), ("aggregate_id", "'3'")]).await?;
+        setup.insert(&[("headers", "'[]'")]).await?;
         setup.insert(&[("payload", "'follower'")]).await?;
         setup.insert(&[("payload", "'other'"), ("aggregate_id", "'2'")]).await?;
         setup.succeeds(&["run", "--once"]).await?;
@@ -150,29 +167,34 @@ async fn payloads_of_every_kind_and_size_arrive_unchanged_and_in_order() -> Resu
         "\"\u{1f600}\"".as_bytes(),
     ];
     on_each(all_kinds(), async |kind, engine| {
-        let mut payloads: Vec<(String, Option<Vec<u8>>)> =
-            small.iter().map(|bytes| (format!("x'{}'", hex::encode(bytes)), Some(bytes.to_vec()))).collect();
+        let mut payloads: Vec<(_, String, Option<Vec<u8>>)> =
+            small.iter().map(|bytes| ("payload", kind.bytes(bytes, 1), Some(bytes.to_vec()))).collect();
         // The relay fetches these separately, and one batch cannot hold them all.
         for (index, (byte, length)) in
             [(b'[', 20_000), (b'x', 9 << 20), (0xfe, 9 << 20)].into_iter().enumerate()
         {
-            let bytes = kind.repeat(&format!("x'{byte:x}'"), length);
-            let expression = format!("CAST({bytes} AS {})", kind.dialect("BINARY", "BLOB"));
-            payloads.insert(index * 2 + 1, (expression, Some(vec![byte; length])));
+            payloads
+                .insert(index * 2 + 1, ("payload", kind.bytes(&[byte], length), Some(vec![byte; length])));
         }
-        payloads.push(("NULL".to_owned(), None));
+        payloads.push(("payload", "NULL".to_owned(), None));
+        if kind.is_postgres() {
+            let large = format!("[ \"{}\"]", "é".repeat(20_000));
+            for json in small[4..].iter().copied().chain([large.as_bytes()]) {
+                payloads.push(("json", format!("'{}'", str::from_utf8(json)?), Some(json.to_vec())));
+            }
+        }
 
         let mut setup = Setup::of(kind, engine, "").await?;
-        for (expression, _) in &payloads {
-            setup.insert(&[("payload", expression)]).await?;
+        for (column, expression, _) in &payloads {
+            setup.insert(&[(column, expression)]).await?;
         }
         setup.succeeds(&["run", "--once"]).await?;
         let errors = setup.store.texts("SELECT last_error FROM outbox_tasks WHERE last_error <> ''").await?;
         for source in &setup.sources {
             let delivered = setup.delivered_from(source);
             ensure!(delivered.len() == payloads.len(), "{errors:?}");
-            for (delivery, (expression, expected)) in delivered.iter().zip(&payloads) {
-                ensure!(delivery.body() == *expected, "{expression} was changed or is out of order");
+            for (delivery, (_, expression, expected)) in delivered.iter().zip(&payloads) {
+                ensure!(delivery.body() == *expected, "{expression:.100} was changed or is out of order");
             }
         }
         assert_eq!(setup.rows("TRUE").await?, 0);
@@ -193,15 +215,22 @@ fn event_id(source: &Source, own: Uuid) -> Uuid {
 async fn columns_reach_the_message_and_unset_ones_get_their_defaults() -> Result<()> {
     on_each(all_kinds(), async |kind, engine| {
         let mut setup = Setup::of(kind, engine, "").await?;
-        setup.execute(kind.dialect("SET time_zone = '+09:00'", "")).await?;
+        setup.execute(kind.dialect("SET time_zone = '+09:00'", "", "SET TIME ZONE 9")).await?;
         setup.execute("ALTER TABLE outbox_tasks ADD COLUMN note TEXT").await?;
         let before = OffsetDateTime::now_utc().unix_timestamp();
-        let mut texts = vec!["event_type", "content_type", "destination", "headers"];
-        texts.extend(kind.dialect(&["id", "idempotency_key", "queue"][..], &[]));
-        let numbers =
-            kind.dialect(&["delay_seconds", "priority", "max_retries"][..], &["available_at", "max_retries"]);
+        let mut texts = vec!["event_type", "content_type", "destination"];
+        texts.extend(kind.dialect(
+            &["headers", "id", "idempotency_key", "queue"][..],
+            &["headers"],
+            &["idempotency_key", "queue"],
+        ));
+        let others = kind.dialect(
+            &["delay_seconds", "priority", "max_retries"][..],
+            &["available_at", "max_retries"],
+            &["headers", "id", "available_at", "priority", "max_retries"],
+        );
         setup.insert(&texts.iter().map(|&name| (name, "''")).collect::<Vec<_>>()).await?;
-        setup.insert(&texts.iter().chain(numbers).map(|&name| (name, "NULL")).collect::<Vec<_>>()).await?;
+        setup.insert(&texts.iter().chain(others).map(|&name| (name, "NULL")).collect::<Vec<_>>()).await?;
         let after = OffsetDateTime::now_utc().unix_timestamp();
         let full = [
             ("id", "'0198F0C27E1A7C3E9D4E2F1B6A5C8D90'"),
@@ -264,16 +293,21 @@ async fn a_repeated_id_or_idempotency_key_is_delivered_once() -> Result<()> {
         let identities = [by_id, by_id, by_key, by_key, ("idempotency_key", "'shipped'")];
         // A source's keys have other ids than the store's own. A SQLite source has no idempotency keys.
         let (identities, expected): (_, &[&str]) = match kind {
-            Kind::Single => (&identities[..], &["0", "1", "3", "5"]),
-            Kind::Databases => (&identities[..], &["1", "3", "5"]),
+            Kind::MySql | Kind::Postgres => (&identities[..], &["0", "1", "3", "5"]),
+            Kind::MySqlDatabases | Kind::PostgresDatabases | Kind::PostgresSchemas => {
+                (&identities[..], &["1", "3", "5"])
+            }
             Kind::Files => (&identities[..2], &["1"]),
         };
         // The second round repeats events that are already delivered.
         for _ in 0..2 {
             for (&identity, payload) in identities.iter().zip(1..) {
-                let insert = insert(&[identity, ("payload", &format!("'{payload}'"))]);
+                let insert = kind.insert(&[identity, ("payload", &format!("'{payload}'"))]);
                 setup
-                    .execute(&format!("{insert} {}", kind.dialect("", "ON CONFLICT (id) DO NOTHING")))
+                    .execute(&format!(
+                        "{insert} {}",
+                        kind.dialect("", "ON CONFLICT (id) DO NOTHING", "ON CONFLICT DO NOTHING")
+                    ))
                     .await?;
             }
             setup.succeeds(&["run", "--once"]).await?;
@@ -289,7 +323,7 @@ async fn a_repeated_id_or_idempotency_key_is_delivered_once() -> Result<()> {
 async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
     on_each(all_kinds(), async |kind, engine| {
         let mut setup = Setup::of(kind, engine, &format!("{MAIL_QUEUE}\n{SKIP}")).await?;
-        let (valid, invalid) = ("NULL", "'{'");
+        let (valid, invalid) = ("NULL", "'[]'");
         let jobs = [
             ("outbox-job", "plain", invalid),
             ("outbox-unique", "reindex/first", invalid),
@@ -320,7 +354,7 @@ async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
         let expected = ["ran reindex/first", "ran reindex/last", "ran reindex/merged"];
         assert_eq!(runs, expected.map(|run| vec![run; setup.sources.len()]).concat(), "{kind:?}, {engine:?}");
         assert_eq!(setup.stored(&format!("{DEAD} AND last_error LIKE 'source row %: headers: %'")).await?, 3);
-        assert_eq!((setup.rows("TRUE").await?, setup.rows("headers = '{'").await?), (3, 3));
+        assert_eq!((setup.rows("TRUE").await?, setup.rows("headers IS NOT NULL").await?), (3, 3));
         Ok(())
     })
     .await
@@ -332,7 +366,7 @@ async fn a_row_is_deleted_when_its_last_copy_is_finished() -> Result<()> {
         let queues =
             format!("{MAIL_QUEUE}\n[queues.all]\n{SKIP}\n[queues.all.fan_out]\ndefault = true\nmail = true");
         let mut setup = Setup::of(kind, engine, &queues).await?;
-        setup.insert(&[("queue", "'all'"), ("headers", "'{'")]).await?;
+        setup.insert(&[("queue", "'all'"), ("headers", "'[]'")]).await?;
         setup.insert(&[("queue", "'all'"), ("payload", "'copied'")]).await?;
         let relay = setup.store.relay("relay")?;
         setup.until_stored(DEAD, 1, &relay).await?;
@@ -355,15 +389,25 @@ async fn only_committed_rows_are_delivered_even_if_they_commit_late_or_come_from
     // SQLite has one writer at a time, so no commit is late.
     on_each(all_kinds().into_iter().filter(|&(kind, _)| kind != Kind::Files), async |kind, engine| {
         let mut setup = Setup::of(kind, engine, "").await?;
-        let forward = insert(&[("id", "NEW.id"), ("payload", "NEW.body")]);
-        setup.execute("CREATE TABLE events (id CHAR(36) PRIMARY KEY, body JSON)").await?;
+        let forward = kind.insert(&[("id", "NEW.id"), ("payload", "NEW.body")]);
+        let (columns, action) = if kind.is_postgres() {
+            let body = format!("$$ BEGIN {forward}; RETURN NULL; END $$");
+            setup
+                .execute(&format!("CREATE FUNCTION forward() RETURNS trigger LANGUAGE plpgsql AS {body}"))
+                .await?;
+            ("id uuid PRIMARY KEY, body bytea", "EXECUTE FUNCTION forward()")
+        } else {
+            ("id CHAR(36) PRIMARY KEY, body JSON", &*forward)
+        };
+        setup.execute(&format!("CREATE TABLE events ({columns})")).await?;
         setup
-            .execute(&format!("CREATE TRIGGER forward AFTER INSERT ON events FOR EACH ROW {forward}"))
+            .execute(&format!("CREATE TRIGGER forward AFTER INSERT ON events FOR EACH ROW {action}"))
             .await?;
         let relay = setup.store.relay("relay")?;
         let mut slow = try_join_all(setup.sources.iter().map(|source| Session::open(&source.url))).await?;
         for (late, early, end) in [("1", "2", "ROLLBACK"), ("3", "4", "COMMIT")] {
-            let write = format!("BEGIN; INSERT INTO events VALUES (UUID(), '{late}'); DELETE FROM events");
+            let id = Uuid::now_v7();
+            let write = format!("BEGIN; INSERT INTO events VALUES ('{id}', '{late}'); DELETE FROM events");
             try_join_all(slow.iter_mut().map(|session| session.execute(&write))).await?;
             setup.delivers(early, &relay).await?;
             setup.until_empty(&relay).await?;

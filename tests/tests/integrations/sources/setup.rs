@@ -4,37 +4,32 @@
 //! payloads are those of one tenant, and must be the same for the other.
 
 use std::fmt::Debug;
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::mysql::{self, MySql};
 use outbox_tests::process::{Relay, outbox_bin, poll_interval};
 use outbox_tests::{HANG_TIMEOUT, postgres};
-use sqlx::MySqlConnection;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::kinds::{Kind, Session, Source};
-
-/// The columns of a row, each with a SQL expression.
-pub(crate) type Columns<'a> = &'a [(&'a str, &'a str)];
+use super::kinds::{Columns, Kind, Session, Source};
+use super::servers::Server;
 
 pub(crate) const PASSWORD: &str = "hunter2";
 
 /// The relays and commands get `[source]` from their environment, so that a test can change it for each process.
 pub(crate) struct Setup<'a> {
-    pub(crate) server: &'a MySql,
-    /// The single source's database. With a pattern, it is empty, and the tenants' names start with its name.
+    pub(crate) server: &'a dyn Server,
+    /// The single source's database. With a pattern, it has no tables of its own, and the tenants' names start with its name.
     pub(crate) database: String,
-    /// A connection to that database, as `root`.
-    pub(crate) application: MySqlConnection,
+    /// A connection to that database, as the administrator.
+    pub(crate) application: Session,
     pub(crate) kind: Kind,
     pub(crate) sources: Vec<Source>,
     pub(crate) store: Fixture,
@@ -45,28 +40,33 @@ pub(crate) struct Setup<'a> {
 }
 
 impl Setup<'static> {
-    /// Creates a migrated source on the shared server. `settings` continues the table `[queues.default]`.
+    /// Creates a migrated source on the shared MySQL server. `settings` continues the table `[queues.default]`.
     pub(crate) async fn new(engine: Engine, settings: &str) -> Result<Self> {
-        Self::of(Kind::Single, engine, settings).await
+        Self::of(Kind::MySql, engine, settings).await
     }
 
     pub(crate) async fn of(kind: Kind, engine: Engine, settings: &str) -> Result<Self> {
-        Self::of_on(kind, mysql::shared(), engine, settings).await
+        Self::of_on(kind, kind.shared_server(), engine, settings).await
     }
 }
 
 impl<'a> Setup<'a> {
-    pub(crate) async fn on(server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
-        Self::of_on(Kind::Single, server, engine, settings).await
+    pub(crate) async fn on(server: &'a dyn Server, engine: Engine, settings: &str) -> Result<Self> {
+        Self::of_on(Kind::MySql, server, engine, settings).await
     }
 
-    pub(crate) async fn of_on(kind: Kind, server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
+    pub(crate) async fn of_on(
+        kind: Kind,
+        server: &'a dyn Server,
+        engine: Engine,
+        settings: &str,
+    ) -> Result<Self> {
         let mut setup = Self::empty(kind, server, engine, settings).await?;
-        if kind != Kind::Single {
+        if kind.is_pattern() {
             let (mut north, south) =
                 (setup.create_tenant("north").await?, setup.create_tenant("south").await?);
             // The other file keeps its rollback journal.
-            north.session.execute(kind.dialect("", "PRAGMA journal_mode = WAL")).await?;
+            north.session.execute(kind.dialect("", "PRAGMA journal_mode = WAL", "")).await?;
             setup.sources = vec![north, south];
         }
         setup.succeeds(&["migrate", "up"]).await?;
@@ -74,12 +74,21 @@ impl<'a> Setup<'a> {
     }
 
     /// Migrates only the store.
-    pub(crate) async fn without_tables(server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
-        Self::empty(Kind::Single, server, engine, settings).await
+    pub(crate) async fn without_tables(
+        server: &'a dyn Server,
+        engine: Engine,
+        settings: &str,
+    ) -> Result<Self> {
+        Self::empty(Kind::MySql, server, engine, settings).await
     }
 
     /// Creates a single source that has no tables, or a pattern that has no match.
-    pub(crate) async fn empty(kind: Kind, server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
+    pub(crate) async fn empty(
+        kind: Kind,
+        server: &'a dyn Server,
+        engine: Engine,
+        settings: &str,
+    ) -> Result<Self> {
         let sink = Controller::bind(|_| Reply::Ack).await?;
         let template = format!(
             "[sweeper]\ninterval = \"500ms\"\n[sinks.null]\ntype = \"null\"\n\
@@ -87,30 +96,47 @@ impl<'a> Setup<'a> {
              [queues.default]\nsink = \"scripted\"\n{settings}\n",
             sink.address()
         );
-        let database = server.create_database().await?;
-        let application = server.connect(&database).await?;
+        let database = server.add_database().await?;
+        let application = Session::open(&server.url(&database)).await?;
         let store = Fixture::new(engine, template.clone()).await?;
         let (sources, files) = (Vec::new(), TempDir::new()?);
         let mut setup = Self { server, database, application, kind, sources, store, sink, template, files };
-        let url = setup.url_of(&setup.selector());
-        if kind == Kind::Single {
-            setup.sources.push(Source {
-                tenant: None,
-                session: Session::open(&url).await?,
-                url: url.clone(),
-            });
+        let (url, pattern) = (server.url(&setup.database), format!("{}_*", setup.database));
+        match kind {
+            Kind::MySql | Kind::Postgres => {
+                setup.sources.push(Source {
+                    tenant: None,
+                    session: Session::open(&url).await?,
+                    url: url.clone(),
+                });
+                setup.set_url(url);
+            }
+            Kind::MySqlDatabases | Kind::Files | Kind::PostgresDatabases => {
+                setup.set_url(setup.url_of(&pattern))
+            }
+            Kind::PostgresSchemas => {
+                setup.set_url(url);
+                setup.set("OUTBOX_SOURCE__SCHEMA", pattern);
+            }
         }
-        setup.set_url(url);
         Ok(setup)
     }
 
-    /// Returns the name of the single source's database, or the pattern of the tenants' names.
-    fn selector(&self) -> String {
-        if self.kind == Kind::Single { self.database.clone() } else { format!("{}_*", self.database) }
+    /// Returns the database in the relays' URL, which may be a pattern.
+    pub(crate) fn selector(&self) -> String {
+        let has_one_database = !self.kind.is_pattern() || self.kind == Kind::PostgresSchemas;
+        if has_one_database { self.database.clone() } else { format!("{}_*", self.database) }
     }
 
+    /// Returns the application's URL for a tenant.
     fn url_of(&self, name: &str) -> String {
-        self.kind.dialect(self.server.url(name), format!("sqlite://{}", self.file_of(name).display()))
+        match self.kind {
+            Kind::Files => format!("sqlite://{}", self.file_of(name).display()),
+            Kind::PostgresSchemas => {
+                format!("{}?options=-csearch_path%3D{name}", self.server.url(&self.database))
+            }
+            _ => self.server.url(name),
+        }
     }
 
     pub(crate) fn file_of(&self, name: &str) -> PathBuf {
@@ -120,13 +146,25 @@ impl<'a> Setup<'a> {
     /// Creates a match of the pattern, without tables. It is not added to `sources`.
     pub(crate) async fn create_tenant(&mut self, suffix: &str) -> Result<Source> {
         let name = format!("{}_{suffix}", self.database);
-        if self.kind == Kind::Files {
-            File::create_new(self.file_of(&name))?;
-        } else {
-            mysql::execute(&mut self.application, &format!("CREATE DATABASE `{name}`")).await?;
+        match self.kind {
+            Kind::Files => drop(File::create_new(self.file_of(&name))?),
+            Kind::PostgresSchemas => self.application.execute(&format!("CREATE SCHEMA {name}")).await?,
+            _ => self.server.add_named_database(&name).await?,
         }
         let url = self.url_of(&name);
         Ok(Source { tenant: Some(name), session: Session::open(&url).await?, url })
+    }
+
+    pub(crate) async fn drop_tenant(&mut self, tenant: Source) -> Result<()> {
+        let name = tenant.name().to_owned();
+        tenant.session.close().await?;
+        let statement = match self.kind {
+            Kind::Files => return Ok(fs::remove_file(self.file_of(&name))?),
+            Kind::PostgresSchemas => format!("DROP SCHEMA {name} CASCADE"),
+            Kind::PostgresDatabases => format!("DROP DATABASE {name} WITH (FORCE)"),
+            _ => format!("DROP DATABASE {name}"),
+        };
+        self.application.execute(&statement).await
     }
 
     /// Sets a variable for the processes that start from now on.
@@ -143,17 +181,30 @@ impl<'a> Setup<'a> {
     pub(crate) async fn use_least_privileges(&mut self) -> Result<()> {
         let user = self.database.clone();
         let grants = match self.kind {
-            Kind::Single => format!(
+            Kind::MySql => format!(
                 "GRANT SELECT, UPDATE (held), DELETE ON outbox_tasks TO {user};
                  GRANT SELECT, UPDATE ON outbox_reader TO {user}"
             ),
-            Kind::Databases => format!(r"GRANT SELECT, UPDATE, DELETE ON `{user}\_%`.* TO {user}"),
+            Kind::MySqlDatabases => format!(r"GRANT SELECT, UPDATE, DELETE ON `{user}\_%`.* TO {user}"),
             Kind::Files => return Ok(()),
+            Kind::Postgres | Kind::PostgresDatabases | Kind::PostgresSchemas => String::new(),
         };
-        let create = format!("CREATE USER {user} IDENTIFIED BY '{PASSWORD}'; {grants}");
-        mysql::execute(&mut self.application, &create).await?;
+        let password = if self.kind.is_postgres() { "PASSWORD" } else { "IDENTIFIED BY" };
+        self.application.execute(&format!("CREATE USER {user} {password} '{PASSWORD}'; {grants}")).await?;
+        self.execute(&self.grants_in_each_source()).await?;
         self.set_url(self.server.url_as(&format!("{user}:{PASSWORD}"), &self.selector()));
         Ok(())
+    }
+
+    /// Returns the grants that the user of [`Self::use_least_privileges`] needs in each source. MySQL's cover all tenants at once.
+    pub(crate) fn grants_in_each_source(&self) -> String {
+        let user = &self.database;
+        let grants = format!(
+            "DO $$ BEGIN EXECUTE format('GRANT USAGE ON SCHEMA %I TO {user}', current_schema); END $$;
+             GRANT SELECT, UPDATE (held, xid), DELETE ON outbox_tasks TO {user};
+             GRANT SELECT, INSERT, UPDATE ON outbox_reader TO {user};"
+        );
+        if self.kind.is_postgres() { grants } else { String::new() }
     }
 
     /// Suspends a relay at a time when it has no lock on a SQLite file, which would block all other writers.
@@ -184,9 +235,7 @@ impl<'a> Setup<'a> {
         let url = match engine {
             Engine::Postgres => {
                 let url = postgres::shared().create_database().await?;
-                let dump = Command::new("pg_dump").arg(&self.store.url).output()?;
-                ensure!(dump.status.success(), "pg_dump: {}", String::from_utf8_lossy(&dump.stderr));
-                postgres::psql(&url, &String::from_utf8(dump.stdout)?)?;
+                postgres::psql(&url, &postgres::dump(&self.store.url, &[])?)?;
                 url
             }
             Engine::Sqlite => {
@@ -209,9 +258,9 @@ impl<'a> Setup<'a> {
         Ok(())
     }
 
-    /// Inserts a row with the key `Order/1` and the payload `{}`, unless `columns` replaces them.
+    /// Runs the statement of [`Kind::insert`].
     pub(crate) async fn insert(&mut self, columns: Columns<'_>) -> Result<()> {
-        self.execute(&insert(columns)).await
+        self.execute(&self.kind.insert(columns)).await
     }
 
     /// Inserts a row with this payload, and waits until it is delivered.
@@ -229,13 +278,14 @@ impl<'a> Setup<'a> {
 
     /// Inserts `count` rows over 50 keys. The SQL expression `payload` can use the row's number `n`, which starts at 0.
     pub(crate) async fn insert_many(&mut self, queue: &str, count: i64, payload: &str) -> Result<()> {
-        // Both servers limit the depth of a recursion.
+        let (text, column) = self.kind.dialect(("CHAR", "CHAR"), ("TEXT", "TEXT"), ("TEXT", "json"));
+        // MySQL and MariaDB limit the depth of a recursion.
         for first in (0..count).step_by(1000) {
             let last = count.min(first + 1000) - 1;
             self.execute(&format!(
                 "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, payload)
                  WITH RECURSIVE numbers (n) AS (SELECT {first} UNION ALL SELECT n + 1 FROM numbers WHERE n < {last})
-                 SELECT '{queue}', 'Order', n % 50, CAST({payload} AS CHAR) FROM numbers ORDER BY n"
+                 SELECT '{queue}', 'Order', n % 50, CAST(CAST({payload} AS {text}) AS {column}) FROM numbers ORDER BY n"
             ))
             .await?;
         }
@@ -324,14 +374,6 @@ fn common<T: PartialEq + Debug>(mut results: Vec<T>) -> T {
     results.dedup();
     assert_eq!(results.len(), 1, "the tenants differ: {results:?}");
     results.remove(0)
-}
-
-/// Returns the statement of [`Setup::insert`].
-pub(crate) fn insert(columns: Columns<'_>) -> String {
-    let defaults = [("aggregate_type", "'Order'"), ("aggregate_id", "'1'"), ("payload", "'{}'")];
-    let unset = defaults.iter().filter(|(default, _)| columns.iter().all(|(name, _)| name != default));
-    let (names, values): (Vec<_>, Vec<_>) = columns.iter().chain(unset).copied().unzip();
-    format!("INSERT INTO outbox_tasks ({}) VALUES ({})", names.join(", "), values.join(", "))
 }
 
 /// Starts `outbox` in `directory`, without `--config`.

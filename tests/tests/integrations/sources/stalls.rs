@@ -35,7 +35,7 @@ async fn commands_report(setup: &Setup<'_>, cause: &str) -> Result<String> {
     ensure!((reason["severity"] == "stopped") == (cause != BEHIND), "{reason}");
     let title = reason["title"].as_str().context("the reason has no title")?;
     // The URL follows, and then a duration that differs between two commands.
-    let scheme = setup.kind.dialect("mysql://", "sqlite://");
+    let scheme = setup.kind.dialect("mysql://", "sqlite://", "postgres://");
     let title = title.split(scheme).next().unwrap_or_default().to_owned();
     setup.exits(&["check"], 1, &[&title]).await?;
     setup.exits(&["status"], 0, &[&format!("Source {scheme}"), &format!("warning: {title}")]).await?;

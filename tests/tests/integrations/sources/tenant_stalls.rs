@@ -6,12 +6,11 @@ use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use outbox_tests::fixture::Engine;
 use outbox_tests::http::scrape;
-use outbox_tests::mysql;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::kinds::{Kind, on_each, patterns};
-use super::setup::{Setup, insert, stop, until};
+use super::setup::{Setup, stop, until};
 use super::stalls::{Monitored, reasons, until_healthy};
 use super::tenants::script;
 
@@ -19,7 +18,7 @@ const RUN_ONCE: &[&str] = &["run", "--once"];
 
 /// Locks this relay out, as the migration of a later release could.
 const BREAK: &str = "UPDATE outbox_reader SET version = 99, min_version = 99";
-const REPAIR: &str = "UPDATE outbox_reader SET version = 1, min_version = 1";
+const REPAIR: &str = "UPDATE outbox_reader SET version = 2, min_version = 2";
 
 /// Longer than the 30 seconds after which a source that is not read counts as stalled, plus one heartbeat.
 const OBSERVATION_TIME: Duration = Duration::from_secs(42);
@@ -99,7 +98,7 @@ async fn once_delivers_the_others_and_fails(mut setup: Setup<'_>) -> Result<()> 
 
 /// Neither relay reads both tenants, because each one keeps the lease of a tenant that has a held row.
 async fn two_relays_report_no_stall(mut setup: Setup<'_>) -> Result<()> {
-    let row = insert(&[setup.kind.in_an_hour()]);
+    let row = setup.kind.insert(&[setup.kind.in_an_hour()]);
     let mut relays: Vec<Monitored> = Vec::new();
     for (index, name) in ["first", "second"].into_iter().enumerate() {
         if let Some(first) = relays.first() {
@@ -157,10 +156,12 @@ async fn a_backup_is_reported_and_left_unchanged(mut setup: Setup<'_>) -> Result
     backup.session.execute(&script(&setup).await?).await?;
     backup
         .session
-        .execute(setup.kind.dialect("", &format!("{attach}; DROP TRIGGER main.outbox_insert_guard")))
+        .execute(setup.kind.dialect("", &format!("{attach}; DROP TRIGGER main.outbox_insert_guard"), ""))
         .await?;
     for table in ["outbox_reader", "outbox_tasks"] {
-        backup.session.execute(&format!("REPLACE INTO {table} SELECT * FROM {original}.{table}")).await?;
+        let copy =
+            format!("INSERT INTO {table} {} SELECT * FROM {original}.{table}", setup.kind.overriding_seq());
+        backup.session.execute(&format!("DELETE FROM {table}; {copy}")).await?;
     }
 
     setup.succeeds(&["resume", "default"]).await?;
@@ -183,7 +184,7 @@ async fn a_tenant_without_a_grant_is_reported(mut setup: Setup<'_>) -> Result<()
     let [granted, forgotten] = [0, 1].map(|index| setup.sources[index].name().to_owned());
     let grant = |tenant| format!("GRANT SELECT, UPDATE, DELETE ON {tenant}.* TO {user}");
     let revoke = format!(r"REVOKE ALL ON `{user}\_%`.* FROM {user}; {}", grant(&granted));
-    mysql::execute(&mut setup.application, &revoke).await?;
+    setup.application.execute(&revoke).await?;
     setup.insert(&[]).await?;
     setup.exits(&["migrate", "up"], 0, &["warning", FIX]).await?;
     let fix = format!("{FIX} ON *.* TO '{user}'@'%'");
@@ -193,17 +194,32 @@ async fn a_tenant_without_a_grant_is_reported(mut setup: Setup<'_>) -> Result<()
     monitored.reports(&setup, FIX).await?;
     stop(monitored.relay).await?;
 
-    mysql::execute(&mut setup.application, &fix).await?;
+    setup.application.execute(&fix).await?;
     let monitored = Monitored::start(&mut setup, "successor", true).await?;
     until_named(&setup, &monitored, &forgotten).await?;
-    mysql::execute(&mut setup.application, &grant(&forgotten)).await?;
+    setup.application.execute(&grant(&forgotten)).await?;
     setup.until_empty(&monitored.relay).await?;
+    until_healthy(&setup).await
+}
+
+/// PostgreSQL lists every match, whatever the grants.
+async fn an_empty_tenant_without_a_grant_is_reported(mut setup: Setup<'_>) -> Result<()> {
+    setup.use_least_privileges().await?;
+    let mut forgotten = setup.create_tenant("forgotten").await?;
+    forgotten.session.execute(&script(&setup).await?).await?;
+    let monitored = Monitored::start(&mut setup, "reader", true).await?;
+    until_named(&setup, &monitored, forgotten.name()).await?;
+    setup.exits(&["check"], 1, &["permission denied"]).await?;
+
+    forgotten.session.execute(&setup.grants_in_each_source()).await?;
+    setup.sources.push(forgotten);
+    setup.delivers("granted", &monitored.relay).await?;
     until_healthy(&setup).await
 }
 
 async fn run(kind: Kind, engine: Engine, case: Case) -> Result<()> {
     let setup = match case {
-        Case::NoMatch => Setup::empty(kind, mysql::shared(), engine, "").await?,
+        Case::NoMatch => Setup::empty(kind, kind.shared_server(), engine, "").await?,
         _ => Setup::of(kind, engine, "").await?,
     };
     match case {
@@ -212,8 +228,13 @@ async fn run(kind: Kind, engine: Engine, case: Case) -> Result<()> {
         Case::BrokenDuringOnce => Box::pin(once_delivers_the_others_and_fails(setup)).await,
         Case::SharedByTwoRelays => Box::pin(two_relays_report_no_stall(setup)).await,
         Case::NoMatch => Box::pin(a_pattern_stalls_until_a_match_has_the_tables(setup)).await,
+        // One statement cannot copy rows between these databases.
+        Case::Backup if kind == Kind::PostgresDatabases => Ok(()),
         Case::Backup => Box::pin(a_backup_is_reported_and_left_unchanged(setup)).await,
         Case::MissingGrant if kind == Kind::Files => Ok(()),
+        Case::MissingGrant if kind.is_postgres() => {
+            Box::pin(an_empty_tenant_without_a_grant_is_reported(setup)).await
+        }
         Case::MissingGrant => Box::pin(a_tenant_without_a_grant_is_reported(setup)).await,
     }
 }

@@ -1,10 +1,14 @@
-//! Soak tests for a MySQL source, and for patterns of MySQL databases and SQLite files. The integrations run the same scenario briefly, with a fixed seed.
+//! Soak tests for each kind of source. The integrations run the same scenario briefly, with a fixed seed.
 
 #[path = "../../integrations/sources/chaos.rs"]
 mod chaos;
 #[allow(dead_code, reason = "the integrations use the rest")]
 #[path = "../../integrations/sources/kinds.rs"]
 mod kinds;
+mod postgres;
+#[allow(dead_code, reason = "the integrations use the rest")]
+#[path = "../../integrations/sources/servers.rs"]
+mod servers;
 #[allow(dead_code, reason = "the integrations use the rest")]
 #[path = "../../integrations/sources/setup.rs"]
 mod setup;
@@ -19,12 +23,12 @@ use crate::faults::plan::soak_duration_or;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_survives_random_faults_on_postgres() -> Result<()> {
-    chaos::run(Kind::Single, Engine::Postgres, soak_duration_or(60)).await
+    chaos::run(Kind::MySql, Engine::Postgres, soak_duration_or(60)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_survives_random_faults_on_sqlite() -> Result<()> {
-    chaos::run(Kind::Single, Engine::Sqlite, soak_duration_or(60)).await
+    chaos::run(Kind::MySql, Engine::Sqlite, soak_duration_or(60)).await
 }
 
 async fn soak_on_both_stores(kind: Kind) -> Result<()> {
@@ -34,7 +38,7 @@ async fn soak_on_both_stores(kind: Kind) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tenants_on_mysql_survive_random_faults() -> Result<()> {
-    soak_on_both_stores(Kind::Databases).await
+    soak_on_both_stores(Kind::MySqlDatabases).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -79,7 +79,7 @@ async fn the_relay_treats_enqueued_rows_like_those_of_a_store() -> Result<()> {
         order().json_text("3").delay(Duration::from_hours(1)),
         unique_job(),
     ];
-    let outcomes = enqueue_all(&mut setup.application, events).await?;
+    let outcomes = enqueue_all(setup.application.mysql(), events).await?;
     setup.succeeds(&["run", "--once"]).await?;
 
     let delivered = setup.sink.delivered();

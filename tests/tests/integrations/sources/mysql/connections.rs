@@ -122,7 +122,7 @@ async fn a_relay_rereads_its_url_file_after_the_password_changes() -> Result<()>
     let sessions =
         format!("SELECT CAST(id AS SIGNED) FROM information_schema.processlist WHERE user = '{user}'");
     let sessions: Vec<i64> =
-        sqlx::query_scalar(AssertSqlSafe(sessions)).fetch_all(&mut setup.application).await?;
+        sqlx::query_scalar(AssertSqlSafe(sessions)).fetch_all(setup.application.mysql()).await?;
     assert_eq!(sessions.len(), 1, "a relay has one connection");
     setup.execute(&format!("KILL {}", sessions[0])).await?;
     setup.delivers("after", &relay).await?;
@@ -279,7 +279,7 @@ async fn the_servers_defaults_for_sessions_have_no_effect() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_and_relays_close_their_connections() -> Result<()> {
     let server = MySql::start(&[])?;
-    let mut setup = Setup::of_on(Kind::Databases, &server, Engine::Sqlite, "").await?;
+    let mut setup = Setup::of_on(Kind::MySqlDatabases, &server, Engine::Sqlite, "").await?;
     setup.use_least_privileges().await?;
     let aborted = server.status("Aborted_clients").await?;
     setup.insert(&[]).await?;
@@ -288,8 +288,7 @@ async fn commands_and_relays_close_their_connections() -> Result<()> {
     }
     let sessions =
         format!("SELECT count(*) FROM information_schema.processlist WHERE user = '{}'", setup.database);
-    until("the sessions to end", async || Ok(mysql::number(&mut setup.application, &sessions).await? == 0))
-        .await?;
+    until("the sessions to end", async || Ok(setup.application.number(&sessions).await? == 0)).await?;
     assert_eq!(server.status("Aborted_clients").await?, aborted);
     Ok(())
 }

@@ -53,7 +53,7 @@ async fn a_new_source_has_its_own_ids_which_a_new_store_repeats() -> Result<()> 
     assert_eq!(delivered_ids(&mut setup).await?, [id, id]);
 
     let mut other = Setup::new(Engine::Sqlite, "").await?;
-    assert_ne!(id_for_key(&mut other.application, "default", KEY).await?, id);
+    assert_ne!(id_for_key(other.application.mysql(), "default", KEY).await?, id);
     Ok(())
 }
 
@@ -79,7 +79,7 @@ async fn a_source_of_version_1_keeps_its_ids_if_outbox_tasks_is_created_again() 
     let mut setup = Setup::without_tables(shared(), Engine::Sqlite, "").await?;
     setup.execute(&format!("{VERSION_1} DROP TABLE outbox_tasks")).await?;
     setup.succeeds(&["migrate", "up"]).await?;
-    assert_eq!(enqueue(&mut setup.application, keyed()).await?.id(), RELEASED_ID);
+    assert_eq!(enqueue(setup.application.mysql(), keyed()).await?.id(), RELEASED_ID);
     assert_eq!(delivered_ids(&mut setup).await?, [RELEASED_ID]);
     Ok(())
 }
@@ -87,13 +87,13 @@ async fn a_source_of_version_1_keeps_its_ids_if_outbox_tasks_is_created_again() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_the_schema_refuses_a_key_until_it_has_an_offset() -> Result<()> {
     let mut setup = Setup::new(Engine::Sqlite, "").await?;
-    let original = id_for_key(&mut setup.application, "default", KEY).await?;
+    let original = id_for_key(setup.application.mysql(), "default", KEY).await?;
     setup.execute("DELETE FROM outbox_reader").await?;
-    let error = enqueue(&mut setup.application, keyed()).await.unwrap_err().to_string();
+    let error = enqueue(setup.application.mysql(), keyed()).await.unwrap_err().to_string();
     assert!(error.ends_with("run `outbox migrate up`"), "{error}");
     // The relay inserts the row.
     let delivered = delivered_ids(&mut setup).await?;
-    assert_eq!(delivered, [enqueue(&mut setup.application, keyed()).await?.id()]);
+    assert_eq!(delivered, [enqueue(setup.application.mysql(), keyed()).await?.id()]);
     assert!(![original, RELEASED_ID].contains(&delivered[0]));
     Ok(())
 }
@@ -101,7 +101,7 @@ async fn a_copy_of_the_schema_refuses_a_key_until_it_has_an_offset() -> Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_serializable_producer_does_not_lock_the_readers_row() -> Result<()> {
     let mut setup = Setup::new(Engine::Sqlite, "").await?;
-    execute(&mut setup.application, "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE; BEGIN").await?;
-    enqueue(&mut setup.application, keyed()).await?;
+    execute(setup.application.mysql(), "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE; BEGIN").await?;
+    enqueue(setup.application.mysql(), keyed()).await?;
     setup.execute("SET innodb_lock_wait_timeout = 1; UPDATE outbox_reader SET token = 7 WHERE one = 1").await
 }

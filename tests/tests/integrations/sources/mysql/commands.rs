@@ -10,7 +10,8 @@ use outbox_tests::postgres;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::setup::{PASSWORD, Setup, exits, insert, start_in, stop, until};
+use crate::sources::kinds::Kind;
+use crate::sources::setup::{PASSWORD, Setup, exits, start_in, stop, until};
 
 /// Runs statements with the server's command-line client.
 fn run_client(server: &MySql, database: &str, sql: &str) -> Result<()> {
@@ -38,7 +39,7 @@ async fn the_four_commands_deliver_an_event_and_need_no_tls_after_a_restart() ->
             variables.push(format!("OUTBOX_STORE__URL={}", postgres::shared().create_database().await?));
         }
         exits(start_in(&directory, &variables, &["migrate", "up"])?, 0, &["source: applied 2"]).await?;
-        run_client(&server, &shop, &insert(&[("event_type", "'BeforeRestart'")]))?;
+        run_client(&server, &shop, &Kind::MySql.insert(&[("event_type", "'BeforeRestart'")]))?;
         let relay = start_in(&directory, &variables, &["run"])?;
         until("the event", async || Ok(delivered().contains("BeforeRestart")))
             .await
@@ -47,7 +48,7 @@ async fn the_four_commands_deliver_an_event_and_need_no_tls_after_a_restart() ->
 
         // MySQL forgets its cached logins. Without TLS, the next one must encrypt the password with RSA.
         server.restart()?;
-        run_client(&server, &shop, &insert(&[("event_type", "'AfterRestart'")]))?;
+        run_client(&server, &shop, &Kind::MySql.insert(&[("event_type", "'AfterRestart'")]))?;
         variables.push(format!("OUTBOX_SOURCE__URL={url}?ssl-mode=disabled"));
         exits(start_in(&directory, &variables, &["run", "--once"])?, 0, &[]).await?;
         ensure!(delivered().lines().count() == 2 && delivered().contains("AfterRestart"), delivered());
@@ -60,7 +61,7 @@ async fn the_four_commands_deliver_an_event_and_need_no_tls_after_a_restart() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_migration_without_privileges_names_the_script_and_that_script_works() -> Result<()> {
     let mut setup = Setup::without_tables(mysql::shared(), Engine::Sqlite, "").await?;
-    let (server, name) = (setup.server, setup.database.clone());
+    let (server, name) = (mysql::shared(), setup.database.clone());
     let create = format!("CREATE USER {name} IDENTIFIED BY '{PASSWORD}'");
     setup.execute(&format!("{create}; GRANT SELECT, UPDATE, DELETE ON {name}.* TO {name}")).await?;
     setup.set_url(server.url_as(&format!("{name}:{PASSWORD}"), &name));
@@ -90,7 +91,7 @@ async fn a_migration_refuses_another_programs_table_and_leaves_it_alone() -> Res
     setup.execute("INSERT INTO outbox_tasks VALUES (1, 'theirs')").await?;
     setup.exits(&["migrate", "up"], 1, &["outbox_tasks", "column"]).await?;
     let tables = "SELECT count(*) FROM information_schema.tables WHERE table_schema = DATABASE()";
-    assert_eq!(mysql::number(&mut setup.application, tables).await?, 1);
+    assert_eq!(setup.application.number(tables).await?, 1);
     assert_eq!(setup.rows("body = 'theirs'").await?, 1);
     Ok(())
 }
@@ -124,7 +125,7 @@ async fn once_finishes_the_committed_rows_and_releases_the_lease() -> Result<()>
         assert_eq!(setup.payloads(), ["1"]);
         assert_eq!((setup.rows("TRUE").await?, setup.rows("delay_seconds > 0").await?), (1, 1));
         let leases = "SELECT count(*) FROM outbox_reader WHERE lease_until > UTC_TIMESTAMP(6)";
-        assert_eq!(mysql::number(&mut setup.application, leases).await?, 0);
+        assert_eq!(setup.application.number(leases).await?, 0);
         Ok(())
     })
     .await
