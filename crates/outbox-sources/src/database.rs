@@ -63,7 +63,7 @@ pub trait Catalog: Send + Sync {
     /// Fails if `names` may omit a match of the pattern, for lack of a privilege.
     async fn require_all_visible(&self) -> Result<(), SourceError>;
 
-    /// Returns whether that database is one of the sources.
+    /// Returns whether that database is one of the sources, or is their store.
     async fn includes(&self, location: &Location) -> Result<bool, SourceError>;
 
     /// Returns whether a source without rows may be written to. An application may be replacing such a SQLite file.
@@ -95,7 +95,7 @@ pub fn for_each_source<F: Future>(
 pub enum Location {
     File { device: u64, inode: u64 },
     Server { server: String, database: String },
-    Schema { server: String, database: String, schema: String },
+    Schema { server: String, database: String, schema: String, is_store: bool },
 }
 
 /// What `outbox check` reports about a usable source.

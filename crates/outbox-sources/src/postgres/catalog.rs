@@ -27,6 +27,8 @@ pub(crate) struct PostgresCatalog {
     schema: String,
     schemas: Option<Pattern>,
     discovery_database: String,
+    /// The store's database and schema, if it is on PostgreSQL.
+    store: Option<[String; 2]>,
     is_crowded: Arc<AtomicBool>,
 }
 
@@ -41,9 +43,10 @@ impl PostgresCatalog {
         if url.is_pattern() && schemas.is_some() {
             return Err("both the database and source.schema have a *: keep only one of them".to_owned());
         }
-        let store = is_postgres_url(settings.store_url).then(|| PostgresUrl::parse(settings.store_url));
-        if schema == settings.store_schema
-            && store.is_some_and(|store| store.is_ok_and(|store| store.is_same_database(&url)))
+        let store = Some(settings.store_url)
+            .filter(|url| is_postgres_url(url))
+            .and_then(|url| PostgresUrl::parse(url).ok());
+        if schema == settings.store_schema && store.as_ref().is_some_and(|store| store.is_same_database(&url))
         {
             return Err("this is also the store's database and schema: remove [source] to use it as the store, or set store.url to \
                         another database"
@@ -55,6 +58,7 @@ impl PostgresCatalog {
             schema: schema.to_owned(),
             schemas,
             discovery_database: settings.discovery_database.unwrap_or("postgres").to_owned(),
+            store: store.map(|store| [store.database, settings.store_schema.to_owned()]),
             is_crowded: Arc::default(),
         })
     }
@@ -142,7 +146,10 @@ impl Catalog for PostgresCatalog {
     }
 
     async fn includes(&self, location: &Location) -> Result<bool, SourceError> {
-        let Location::Schema { server, database, schema } = location else { return Ok(false) };
+        let Location::Schema { server, database, schema, is_store } = location else { return Ok(false) };
+        if *is_store {
+            return Ok(self.store.as_ref().is_some_and(|store| store.each_ref() == [database, schema]));
+        }
         let has_schema =
             self.schemas.as_ref().map_or(*schema == self.schema, |pattern| pattern.matches(schema));
         if !has_schema || self.databases().is_some_and(|pattern| !pattern.matches(database)) {
@@ -150,9 +157,8 @@ impl Catalog for PostgresCatalog {
         }
         match self.postgres_source(database).identify().await {
             Err(SourceError::Absent(_)) => Ok(false),
-            own => {
-                own.map(|(own_server, own_database, _)| (&own_server, &own_database) == (server, database))
-            }
+            Err(error) => Err(error),
+            Ok(own) => Ok(own.text("server")? == *server && own.text("database")? == *database),
         }
     }
 

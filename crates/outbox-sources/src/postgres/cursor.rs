@@ -18,10 +18,10 @@ const FULL_SCAN_FACTOR: u32 = 1000;
 
 /// The result of a read, which remains valid while the server's epoch is the same.
 pub(super) struct Cursor {
-    position: Option<i64>,
-    xmax: String,
+    pub(super) position: Option<i64>,
+    pub(super) xmax: String,
     /// The ids of the open transactions, separated by commas.
-    open: String,
+    pub(super) open: String,
     pub(super) full_scan_due: Instant,
 }
 

@@ -88,13 +88,11 @@ impl PostgresSource {
         self.send(READ_VERSIONS, &[]).await?.first().map_or(Ok(SchemaState::Missing), Row::schema_state)
     }
 
-    /// Returns the server, the database, and the schema of the table to which an application with this URL writes.
-    pub(super) async fn identify(&self) -> Result<(String, String, Option<String>), SourceError> {
-        let rows = self.pool.run(self.target(), include_str!("sql/locate.sql").to_owned()).await?;
-        let row = rows.first().ok_or_else(absent)?;
-        require_writable(row)?;
-        let schema = row.bytes("schema")?.map(|_| row.text("schema")).transpose()?;
-        Ok((row.text("server")?, row.text("database")?, schema))
+    /// Returns the row of `locate.sql`.
+    pub(super) async fn identify(&self) -> Result<PgRow, SourceError> {
+        let mut rows = self.pool.run(self.target(), include_str!("sql/locate.sql").to_owned()).await?;
+        let row = rows.pop().ok_or_else(absent)?;
+        require_writable(&row).map(|()| row)
     }
 }
 
@@ -104,9 +102,12 @@ impl SourceDatabase for PostgresSource {
         self.state(&self.tables().await?).await
     }
 
+    /// It finds the table to which an application with this URL writes.
     async fn locate(&mut self) -> Result<Location, SourceError> {
-        let (server, database, schema) = self.identify().await?;
-        Ok(Location::Schema { server, database, schema: schema.ok_or_else(absent)? })
+        let row = self.identify().await?;
+        row.bytes("schema")?.ok_or_else(absent)?;
+        let (server, database, schema) = (row.text("server")?, row.text("database")?, row.text("schema")?);
+        Ok(Location::Schema { server, database, schema, is_store: row.integer("is_store")? > 0 })
     }
 
     /// The script makes inserts wait, so it runs only if it has something to create.

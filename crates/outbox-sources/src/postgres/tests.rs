@@ -1,1 +1,0 @@
-//! Tests a source on a real server.
