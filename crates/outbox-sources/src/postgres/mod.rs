@@ -1,6 +1,6 @@
 //! Implements a source on PostgreSQL.
 //!
-//! Each call is one simple query that commits by itself, so a frozen relay holds no transaction open, and a pooler needs no setting.
+//! Each call is one simple query that commits by itself, so a pooler needs no setting. None takes a lock that an insert needs.
 
 mod catalog;
 mod cursor;

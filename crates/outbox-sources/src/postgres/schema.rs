@@ -116,7 +116,13 @@ impl SourceDatabase for PostgresSource {
         let is_outdated = needs_migration(&self.state(&tables).await?, tables.has_tasks()?)?;
         tables.require_no_problem()?;
         if !tables.has_tasks()? || !tables.is("has_reader")? || tables.is("can_add_trigger")? {
-            let sql = [&PREAMBLE, &*enter(&self.schema, !tables.is("has_schema")?), SCRIPT].join("\n");
+            // The script takes this lock too, but only after the schema has been created.
+            let lock = format!(
+                "SELECT pg_advisory_xact_lock(hashtext('outbox source ' || {}));",
+                text_literal(&self.schema)
+            );
+            let sql =
+                [&PREAMBLE, &*lock, &*enter(&self.schema, !tables.is("has_schema")?), SCRIPT].join("\n");
             self.pool.run(self.target(), sql).await?;
         } else if is_outdated {
             self.send("INSERT INTO {schema}.outbox_reader (one) VALUES (1) ON CONFLICT DO NOTHING", &[])

@@ -9,8 +9,11 @@ begin
   loop
     execute v_migrations_lock_sql into v_has_lock;
     v_existing := array(select relname from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-      where nspname = {schema_literal} and relname in ('outbox_migrations', 'outbox_tasks'));
-    if 'outbox_migrations' = any(v_existing) then
+      where nspname = {schema_literal} and relname in ('outbox_migrations', 'outbox_tasks', 'outbox_reader'));
+    if v_existing @> '{outbox_tasks, outbox_reader}' and 'outbox_migrations' <> all(v_existing) then
+      raise exception 'cannot migrate: the schema % is a source, which cannot be a store. Make its URL source.url, and print '
+        'its script with `outbox migrate sql --source`', {schema_literal};
+    elsif 'outbox_migrations' = any(v_existing) then
       execute v_schema_version_sql into v_version;
       v_applied := array(select version from {schema}.outbox_migrations where version <= v_version);
     end if;
