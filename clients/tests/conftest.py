@@ -11,7 +11,7 @@ import pytest
 from mock_relay import MockRelay
 from processes import Process
 from servers import TOKEN, Outbox, drop_test_databases, mysql_server, postgres_server
-from sources import MySqlSource, SqliteSource
+from sources import MySqlSource, PostgresSource, SqliteSource
 
 # It has every character that a driver could mistake for a quote or a placeholder.
 SCHEMA = 'My "Out:box" %s ? $1'
@@ -81,9 +81,16 @@ def mysql_source(mysql):
     return MySqlSource(mysql)
 
 
-@pytest.fixture(params=["sqlite", "mysql"])
+@pytest.fixture
+def postgres_source(postgres):
+    return PostgresSource(postgres)
+
+
+@pytest.fixture(params=["sqlite", "mysql", "postgres"])
 def source(request, tmp_path):
-    return SqliteSource(tmp_path) if request.param == "sqlite" else request.getfixturevalue("mysql_source")
+    if request.param == "sqlite":
+        return SqliteSource(tmp_path)
+    return request.getfixturevalue(f"{request.param}_source")
 
 
 @pytest.fixture(params=["sqlite", "mysql_source"])

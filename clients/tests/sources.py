@@ -1,14 +1,15 @@
-"""An application's database that has the tables of a source, on MySQL, MariaDB or SQLite."""
+"""An application's database that has the tables of a source, on PostgreSQL, MySQL, MariaDB or SQLite."""
 
 import re
 import sqlite3
 import uuid
 from contextlib import closing
 
+import psycopg
 import pymysql
 from pymysql.constants import CLIENT
 
-from servers import BUSY_TIMEOUT, ROOT
+from servers import BUSY_TIMEOUT, ROOT, create_database
 
 
 class Source:
@@ -28,7 +29,7 @@ class Source:
     def query(self, sql, *parameters):
         """Commits at once. The placeholder is `?`."""
         with closing(self.connect()) as conn, closing(conn.cursor()) as cursor:
-            if self.is_mysql and parameters:
+            if (self.is_mysql or self.is_postgres) and parameters:
                 sql = sql.replace("?", "%s")
             cursor.execute(sql, *[parameters] * bool(parameters))
             rows = list(cursor.fetchall()) if cursor.description else None
@@ -50,6 +51,21 @@ class SqliteSource(Source):
 
     def connect(self, **options):
         return sqlite3.connect(self.path, timeout=BUSY_TIMEOUT, **options)
+
+
+class PostgresSource(Source):
+    """A new database, whose name must start with `test_`. The tables are in the schema `public`."""
+
+    is_postgres = True
+
+    def __init__(self, server, name=None, *, migrated=True):
+        self.server, self.name = server, name or f"test_{uuid.uuid4().hex}"
+        self.url = create_database(server, self.name)
+        if migrated:
+            self.query((ROOT / "migrations/postgres-source/0002_source.sql").read_text())
+
+    def connect(self, **options):
+        return psycopg.connect(self.url, **options)
 
 
 class MySqlSource(Source):

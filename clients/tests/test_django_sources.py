@@ -1,13 +1,14 @@
-"""The Django app on MySQL, and on SQLite files that are sources."""
+"""The Django app on MySQL, and on PostgreSQL databases and SQLite files that are sources."""
 
 import json
 import uuid
+from urllib.parse import urlsplit
 
 import pytest
 
 from django_project import Project
 from servers import TOKEN
-from sources import MySqlSource, SqliteSource
+from sources import MySqlSource, PostgresSource, SqliteSource
 
 PASSWORD = "p@ss/w:o?r#d%20 &,+="
 STORE = 'OUTBOX = {"CONFIG": {"store": {"url": "sqlite://outbox.db"}}}\n'
@@ -113,6 +114,49 @@ class Committing(Tests, TransactionTestCase):
     pass
 """
 
+# It selects a schema as django-tenants does.
+SCHEMA_JOBS = """
+from contextlib import contextmanager
+from django.db import connection
+
+@contextmanager
+def in_schema(name):
+    connection.cursor().execute(f"SET search_path = {name}, public")
+    try:
+        yield
+    finally:
+        connection.cursor().execute("SET search_path = public")
+
+outbox.use(lambda job: in_schema(job.tenant))
+"""
+
+SCHEMA_WRITES = """
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
+from django.db import connection
+from outbox_client import enqueue, testing
+from outbox_client.django import outbox
+from shop.jobs import in_schema
+from shop.orders import place_order
+from shop.tasks import add_order
+
+for name in ["tenant_a", "tenant_b"]:
+    connection.cursor().execute(f"CREATE SCHEMA {name}; CREATE TABLE {name}.django_migrations "
+        "(LIKE public.django_migrations INCLUDING ALL)")
+    with in_schema(name):
+        call_command("migrate")
+        place_order("drained")
+        assert [job.state for job in testing.drain(outbox, connection)] == ["completed"]
+    with in_schema(name):
+        place_order(name)
+        add_order.enqueue(f"task of {name}")
+        assert len(testing.enqueued(connection)) == 2
+with pytest.raises(ImproperlyConfigured, match="source.schema does not match the schema 'public'"):
+    enqueue(connection, "Order", 1)
+enqueue(connection, "Order", 1, schema="tenant_a", delay=3600)
+"""
+
 REFUSED_ENQUEUES = """
 import pytest
 from django.core.exceptions import ImproperlyConfigured
@@ -170,6 +214,9 @@ class Tests(TransactionTestCase):
 
 
 def alias_of(source, **settings):
+    if source.is_postgres:
+        address = {"HOST": "127.0.0.1", "PORT": urlsplit(source.url).port, "USER": "postgres"}
+        return {"ENGINE": "django.db.backends.postgresql", "NAME": source.name, **address, **settings}
     if not source.is_mysql:
         options = {"transaction_mode": "IMMEDIATE"}
         return {"ENGINE": "django.db.backends.sqlite3", "NAME": str(source.path), "OPTIONS": options}
@@ -192,11 +239,16 @@ def database(mysql):
     return MySqlSource(mysql, migrated=False)
 
 
-@pytest.mark.parametrize("driver", ["mysqlclient", "pymysql", "sqlite"])
+@pytest.mark.parametrize("driver", ["mysqlclient", "pymysql", "sqlite", "psycopg"])
 def test_with_a_store_as_the_only_setting_a_committed_job_runs(request, driver, create_project, tmp_path):
     if driver == "sqlite":
         source = SqliteSource(tmp_path, migrated=False)
         alias = alias_of(source)
+    elif driver == "psycopg":
+        source = PostgresSource(request.getfixturevalue("postgres"), migrated=False)
+        source.query("CREATE SCHEMA shop")
+        alias = alias_of(source, OPTIONS={"options": "-c search_path=shop,public"})
+        source.url += "?options=-csearch_path%3Dshop"
     else:
         source = request.getfixturevalue("database")
         source.query(f"CREATE USER {driver}@localhost IDENTIFIED BY '{PASSWORD}'")
@@ -238,15 +290,14 @@ def test_migrate_creates_the_tables_that_an_earlier_package_has_skipped(database
         assert "store.url is not set; add OUTBOX" in project.manage(*command, code=1)
 
 
-@pytest.mark.parametrize("engine", ["mysql", "sqlite"])
+@pytest.mark.parametrize("engine", ["mysql", "postgres", "sqlite"])
 def test_one_worker_runs_each_tenants_jobs_and_tasks_in_its_database(
     request, engine, create_project, tmp_path
 ):
-    prefix = f"t{uuid.uuid4().hex[:8]}_"
-    names = {"default": f"central_{prefix}", "acme": f"{prefix}a", "globex": f"{prefix}g"}
-    create, place = (
-        (MySqlSource, request.getfixturevalue("mysql")) if engine == "mysql" else (SqliteSource, tmp_path)
-    )
+    prefix = f"test_{uuid.uuid4().hex[:8]}_"
+    names = {"default": f"test_central_{prefix}", "acme": f"{prefix}a", "globex": f"{prefix}g"}
+    create = {"mysql": MySqlSource, "postgres": PostgresSource, "sqlite": SqliteSource}[engine]
+    place = tmp_path if engine == "sqlite" else request.getfixturevalue(engine)
     sources = {alias: create(place, name, migrated=False) for alias, name in names.items()}
     pattern = sources["acme"].url.replace(names["acme"], f"{prefix}*").replace(str(tmp_path), "..")
     settings = f"""{STORE}{TASKS}OUTBOX["CONFIG"]["source"] = {{"url": {pattern!r}}}
@@ -289,18 +340,33 @@ def test_a_database_that_the_source_does_not_cover_is_refused(mysql, mysql_sourc
     project.manage("outbox_worker", "--once")
 
 
-def test_a_file_that_was_migrated_as_a_store_is_refused_as_a_source(tmp_path, start):
-    project = Project(tmp_path, start)
+@pytest.mark.parametrize("engine", ["postgres", "sqlite"])
+def test_a_database_that_was_migrated_as_a_store_is_refused_as_a_source(request, engine, tmp_path, start):
+    project = Project(tmp_path, start, request.getfixturevalue("postgres") if engine == "postgres" else None)
     project.manage("migrate")
     project.append("mysite/settings.py", STORE)
     for command in ["migrate", "outbox_worker"]:
-        assert "it was migrated as a store" in project.manage(command, code=1)
+        assert "was migrated as a store" in project.manage(command, code=1)
 
 
-def test_an_enqueue_on_postgresql_is_refused_if_another_database_is_the_store(postgres, tmp_path, start):
+def test_each_tenants_schema_has_its_own_tables_beside_the_store_of_the_same_database(
+    postgres, tmp_path, start
+):
     project = Project(tmp_path, start, postgres)
-    project.append("mysite/settings.py", STORE)
-    project.shell(REFUSED_ENQUEUES % ("default", "store.url names another store"))
+    project.manage("migrate", "outbox_client")
+    project.append(
+        "mysite/settings.py", f"{TASKS}OUTBOX = { {'CONFIG': {'store': {'url': project.database.url}}} }\n"
+    )
+    assert "store.url names the database 'default' itself" in project.manage("outbox_worker", code=1)
+    project.append("mysite/settings.py", 'OUTBOX["CONFIG"]["source"] = {"schema": "tenant_*"}\n')
+    project.append("shop/jobs.py", SCHEMA_JOBS)
+    project.append("shop/tasks.py", TENANT_TASKS)
+    project.shell(SCHEMA_WRITES)
+    project.manage("outbox_worker", "--once")
+    for name in ["tenant_a", "tenant_b"]:
+        orders = project.database.query(f"SELECT email, receipt_sent FROM {name}.shop_order ORDER BY id")
+        assert orders == [("drained", True), (name, True), (f"task of {name}", False)]
+    assert project.database.query("SELECT count(*) FROM tenant_b.outbox_tasks") == [(0,)]
 
 
 def test_thousands_of_tenants_are_checked_with_one_alias_of_each_server(mysql_source, create_project):

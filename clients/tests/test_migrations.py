@@ -16,7 +16,7 @@ from databases import Database
 from outbox_client.migrations import migrate, migrate_async, migration_sql
 from processes import TIMEOUT, wait_until
 from servers import ROOT
-from sources import SqliteSource
+from sources import PostgresSource, SqliteSource
 
 RELEASES = sorted(path.parent.name for path in ROOT.glob("tests/released/*/postgres.sql"))
 ODD_SCHEMA = 'O\'dd "Out:box" %s ? $1 {after}.'
@@ -141,6 +141,42 @@ def test_the_option_source_creates_a_source_but_leaves_a_store_alone(create, cli
 
 
 @pytest.mark.parametrize("dialect", ["postgres"])
+def test_a_schema_becomes_a_source_only_with_the_option_and_keeps_its_kind(create, clients, postgres, capfd):
+    objects = "SELECT relname FROM pg_class WHERE relname LIKE 'outbox%' UNION SELECT tgname FROM pg_trigger"
+    expected = set(PostgresSource(postgres).query(objects))
+    for client in clients:
+        database = create()
+        with ThreadPoolExecutor() as pool:
+            for each in [pool.submit(client, database, schema=ODD_SCHEMA, source=True) for _ in range(2)]:
+                each.result()
+        assert set(database.query(objects)) == expected
+        client(database)
+        for options, fix in [({"schema": ODD_SCHEMA}, "; pass source"), ({"source": True}, "another schema")]:
+            with pytest.raises((ValueError, subprocess.CalledProcessError)) as error:
+                client(database, **options)
+            assert fix in f"{error.value}{capfd.readouterr().err}"
+
+
+@pytest.mark.parametrize("dialect", ["postgres"])
+def test_migrating_a_current_source_waits_for_no_insert_and_repairs_what_is_missing(create, clients):
+    database = create()
+    with database.connect() as conn, conn.transaction():
+        conn.execute("SET search_path = mine, public")
+        migrate(conn, source=True)
+        assert conn.execute("SHOW search_path").fetchone() == ("mine, public",)
+    database.query(f"ALTER DATABASE {database.path.stem} SET lock_timeout = '5s'")
+    for client in clients:
+        database.query("DELETE FROM outbox_reader")
+        with psycopg.connect(database.url) as writer:
+            writer.execute("INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '1')")
+            client(database, source=True)
+        assert database.query("SELECT count(*) FROM outbox_reader") == [(1,)]
+        database.query("DROP TRIGGER outbox_commit_order ON outbox_tasks")
+        client(database, source=True)
+        assert database.query("SELECT tgname FROM pg_trigger") == [("outbox_commit_order",)]
+
+
+@pytest.mark.parametrize("dialect", ["postgres"])
 def test_the_schema_is_recreated_after_a_tool_has_dropped_its_tables(create, clients):
     database = create()
     database.query("CREATE FUNCTION outbox_report() RETURNS int LANGUAGE sql AS 'SELECT 1'")
@@ -237,7 +273,6 @@ def test_an_upgrade_script_needs_its_predecessors_and_skips_what_is_applied(crea
     [
         ({"dialect": "oracle"}, "dialect: "),
         ({"dialect": "mysql", "schema": "jobs"}, "schema: "),
-        ({"dialect": "postgresql", "source": True}, "source: "),
         ({"dialect": "sqlite", "after": -1}, "after: "),
         ({"dialect": "sqlite", "schema": "jobs"}, "schema: "),
         ({"dialect": "postgresql", "schema": "a$outbox_sql$"}, "schema: "),

@@ -136,13 +136,10 @@ def django_connection(outbox, autocommit):
 
 PORTABLE_DRIVERS = [plain, cursor, sqlalchemy_connection, sqlalchemy_session, django_connection]
 MYSQL_DRIVERS = [*PORTABLE_DRIVERS, pymysql_dict_cursor, mysqlclient, mysqlclient_dict_cursor]
+POSTGRES_DRIVERS = [*PORTABLE_DRIVERS, psycopg2_cursor, raw_cursor]
 each_driver = pytest.mark.parametrize(
     ("engine", "open_"),
-    [
-        *itertools.product(["sqlite", "postgres"], PORTABLE_DRIVERS),
-        ("postgres", psycopg2_cursor),
-        ("postgres", raw_cursor),
-    ],
+    [*itertools.product(["sqlite"], PORTABLE_DRIVERS), *itertools.product(["postgres"], POSTGRES_DRIVERS)],
 )
 
 

@@ -344,7 +344,7 @@ def test_wrong_engine_options_name_the_option_without_revealing_secrets():
         ({"token": "s3cret"}, "token"),
         ({"schema": "jobs"}, "schema"),
         ({"config": "outbox.toml"}, "config"),
-        ({"database": "postgres://db/shop", "config": {"store": {"url": "s3cret"}}}, "config"),
+        ({"database": "postgres://db/shop", "schema": "*", "config": {"store": {"url": "s3cret"}}}, "schema"),
         ({"database": "mysql://me:s3cret@db/shop"}, "config"),
         ({"database": "mysql://db/shop?password=s3cret"}, "database"),
         ({"database": "mysql://db/shop", "schema": "jobs", "config": {"store": {"url": "s3cret"}}}, "schema"),

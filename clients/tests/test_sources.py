@@ -1,9 +1,11 @@
-"""Both clients enqueue into a source on SQLite or MySQL, from which a relay delivers."""
+"""Both clients enqueue into a source on SQLite, MySQL or PostgreSQL, from which a relay delivers."""
 
 import json
 import random
 import subprocess
+import uuid
 from contextlib import closing
+from copy import copy
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -11,10 +13,11 @@ import pytest
 from outbox_client import Outbox, enqueue, enqueue_job
 from processes import TIMEOUT
 from sources import SqliteSource
-from test_python_drivers import MYSQL_DRIVERS, PORTABLE_DRIVERS
+from test_python_drivers import MYSQL_DRIVERS, PORTABLE_DRIVERS, POSTGRES_DRIVERS
 
 COPIED_ROWS = """SELECT id, queue, aggregate_type, aggregate_id, event_type, content_type, destination,
     priority, max_retries, payload FROM outbox_tasks ORDER BY seq"""
+POSTGRES_PAYLOAD = "coalesce(convert_to(payload::text, 'UTF8'), payload_bytes)"
 
 # Each client encodes the values of these JSON texts in the same way.
 JSON_PAYLOADS = [
@@ -48,11 +51,12 @@ await close();
 """
 
 
-def write(conn, name, is_mysql):
+def write(conn, name, accepts_duplicates):
     """typescript/tests/source-writer.js has the same calls."""
     options = {"event_type": "Paid", "destination": "payments", "headers": {"tenant": "é"}}
     assert (event_id := enqueue(conn, "Order", name, {"text": "é"}, idempotency_key=name, **options))
-    assert enqueue(conn, "Order", name, "repeated", idempotency_key=name) == (event_id if is_mysql else None)
+    repeated_id = enqueue(conn, "Order", name, "repeated", idempotency_key=name)
+    assert repeated_id == (event_id if accepts_duplicates else None)
     enqueue(conn, "Order", name, b"{}")
     enqueue(conn, "Order", name, b"\0\xff", content_type="image/png")
     enqueue(conn, "Order", name)
@@ -63,25 +67,33 @@ def write(conn, name, is_mysql):
     enqueue_job(conn, "mail", "send", "scheduled", run_at=datetime.now(UTC) + timedelta(days=1))
 
 
+def drivers_of(source):
+    return MYSQL_DRIVERS if source.is_mysql else POSTGRES_DRIVERS if source.is_postgres else PORTABLE_DRIVERS
+
+
+def as_producer(source, *grants):
+    """Returns a PostgreSQL source as a role sees it that has only these privileges."""
+    role, producer = f"producer_{uuid.uuid4().hex}", copy(source)
+    source.query(f"CREATE ROLE {role} LOGIN;" + "".join(f"GRANT {grant} TO {role};" for grant in grants))
+    producer.url = source.url.replace("postgres@", f"{role}@")
+    return producer
+
+
 @pytest.fixture
 def write_with_each_driver(language, node_app):
     """A function that rolls the writes back, commits them, and returns the names of the drivers."""
 
     def python(source):
-        drivers = MYSQL_DRIVERS if source.is_mysql else PORTABLE_DRIVERS
+        drivers = drivers_of(source)
         for open_ in drivers:
             with open_(source, autocommit=False) as (conn, transaction):
                 for finish in [transaction.rollback, transaction.commit]:
-                    write(conn, open_.__name__, source.is_mysql)
+                    write(conn, open_.__name__, source.is_mysql or source.is_postgres)
                     finish()
         return [open_.__name__ for open_ in drivers]
 
     def typescript(source):
-        command = [
-            "node",
-            node_app / "tests/source-writer.js",
-            source.url if source.is_mysql else source.path,
-        ]
+        command = ["node", node_app / "tests/source-writer.js", source.url]
         return subprocess.check_output(command, text=True, timeout=TIMEOUT).splitlines()
 
     return python if language == "python" else typescript
@@ -92,9 +104,17 @@ def with_bytes(rows):
     return [(*row[:-1], row[-1].encode() if isinstance(row[-1], str) else row[-1]) for row in rows]
 
 
+def rows_of(source, select):
+    if source.is_postgres:
+        select = select.replace("SELECT id,", "SELECT id::text,").replace("payload", POSTGRES_PAYLOAD)
+    return with_bytes(source.query(select))
+
+
 def test_committed_events_and_jobs_arrive_unchanged(sqlite, source, write_with_each_driver):
-    drivers = write_with_each_driver(source.attach(sqlite))
-    written = [row for row in with_bytes(source.query(COPIED_ROWS)) if row[-1] != b'"repeated"']
+    grants = ["INSERT ON outbox_tasks", "SELECT (id_offset) ON outbox_reader"]
+    source.attach(sqlite)
+    drivers = write_with_each_driver(as_producer(source, *grants) if source.is_postgres else source)
+    written = [row for row in rows_of(source, COPIED_ROWS) if row[-1] != b'"repeated"']
     assert len(written) == 10 * len(drivers) > 0
 
     sqlite.run("run", "--once")
@@ -113,16 +133,25 @@ def test_committed_events_and_jobs_arrive_unchanged(sqlite, source, write_with_e
     sqlite.run("work", "mail", "--once", "--", "sh", "-c", 'echo "$(cat)" >>runs')
     runs = [json.loads(line) for line in (sqlite.directory / "runs").read_text().splitlines()]
     assert sorted(runs) == sorted(["single", "first", "second"] * len(drivers) + ["unique"])
-    waiting = source.query("SELECT payload FROM outbox_tasks ORDER BY seq")
-    assert with_bytes(waiting) == [(b'"delayed"',), (b'"scheduled"',)] * len(drivers)
+    waiting = rows_of(source, "SELECT payload FROM outbox_tasks ORDER BY seq")
+    assert waiting == [(b'"delayed"',), (b'"scheduled"',)] * len(drivers)
     delays = sqlite.query("SELECT available_at - created_at FROM outbox_tasks WHERE status = 'PENDING'")
     assert [round(delay / 3_600_000) for (delay,) in delays] == [24] * len(waiting)
+
+
+def test_a_key_without_the_grant_on_the_offset_gives_that_grant(
+    postgres_source, write_with_each_driver, capfd
+):
+    with pytest.raises((RuntimeError, subprocess.CalledProcessError)) as error:
+        write_with_each_driver(as_producer(postgres_source, "INSERT ON outbox_tasks"))
+    assert 'run GRANT SELECT (id_offset) ON "outbox_reader"' in f"{error.value}{capfd.readouterr().err}"
 
 
 @pytest.mark.parametrize(
     ("source", "setup"),
     [
         ("sqlite", ""),
+        ("postgres", ""),
         ("mysql", ""),
         ("mysql", "SET NAMES latin1, sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI_QUOTES{mariadb}'"),
     ],

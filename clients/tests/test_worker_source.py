@@ -9,7 +9,9 @@ from contextlib import closing
 
 import pytest
 
+from conftest import SCHEMA
 from outbox_client import enqueue, enqueue_job
+from outbox_client.migrations import migrate
 from processes import engine_of, is_running, wait_until
 from scenarios import wait_until_started
 from servers import BUSY_TIMEOUT, create_database, mysql_server
@@ -36,7 +38,7 @@ def work(start_worker, tmp_path):
 
 def add_job(source, job_type, payload=None):
     with closing(source.connect()) as conn:
-        job_id = enqueue_job(conn, "mail", job_type, payload)
+        job_id = enqueue_job(conn, "mail", job_type, payload, schema=source.schema)
         conn.commit()
     return job_id
 
@@ -185,6 +187,25 @@ def test_a_process_of_the_same_store_is_not_refused_during_its_reset(mysql_sourc
 def test_a_database_outside_the_pattern_is_refused(mysql, mysql_source, work):
     pattern, _ = tenants(mysql, "acme")
     assert_refused(work(mysql_source, source_url=pattern), UNCOVERED)
+
+
+def test_the_workers_schema_is_the_source_and_a_pattern_must_include_it(postgres_source, work):
+    for postgres_source.schema in ["tenant_acme", SCHEMA]:
+        with postgres_source.connect() as conn:
+            migrate(conn, schema=postgres_source.schema, source=True)
+        add_job(postgres_source, "show_tenant", "job")
+    worker = work(postgres_source, once=True)
+    assert (worker.wait(), worker.output.count("tenant of job: null")) == (0, 1)
+
+    pattern = {"source": {"schema": "tenant_*"}}
+    assert_refused(work(postgres_source, config=pattern), UNCOVERED)
+    postgres_source.schema = "tenant_acme"
+    worker = work(postgres_source, config=pattern, once=True)
+    assert (worker.wait(), worker.output.count('tenant of job: "tenant_acme"')) == (0, 1)
+
+
+def test_a_postgresql_store_is_refused_as_a_source(create_outbox, work):
+    assert_refused(work(create_outbox("postgres")), "store.url")
 
 
 @only_python

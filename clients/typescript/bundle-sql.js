@@ -20,7 +20,7 @@ function expand(dialect) {
   return lines.map((line) => [Number(/\((\d+), '/.exec(line)?.[1] ?? 0), line.replace(/\{include (.+?)\}/g, include)]);
 }
 
-const names = ["postgres", "sqlite", "sqlite-source", "mysql"];
+const names = ["postgres", "postgres-source", "sqlite", "sqlite-source", "mysql"];
 
 writeFileSync(
   new URL("src/packaged-sql.ts", import.meta.url),

@@ -1,5 +1,6 @@
 // Runs statements on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
 
+import { isPostgresError } from "./error-codes.js";
 import type { AsyncConnection, Connection, Executor, MysqlPool, PgClient, PgPool, Row, SqliteDatabase } from "./executor.js";
 import { detailsOf, noTransactionError, postgresExecutor, type SqliteStatement, withDetails } from "./executor.js";
 import { andThen, attempt, type MaybePromise } from "./maybe-promise.js";
@@ -26,7 +27,7 @@ export interface Driver {
 const WRITE_NEEDS_TRANSACTION =
   "so the call would commit without your writes; begin a transaction first, or pass fromPool(pool) if it needs none";
 
-/** Each library stores the SQLSTATE elsewhere, but only that error has a function's signature, in any language. */
+/** Only the error for a missing function has its signature, in any language. */
 const MISSING_OBJECTS: [pattern: RegExp, failure: string][] = [
   [/outbox_id_for_key\(text, text\)/, "cannot enqueue with an idempotency key: the function outbox_id_for_key"],
   [/outbox_cancel_job\(uuid\)/, "cannot cancel the job: the function outbox_cancel_job"],
@@ -53,7 +54,10 @@ export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybeP
   if (executor?.dialect === "mysql" && statement.mysql) {
     return statement.mysql(new MysqlSession(executor, statement.autocommitError ?? detailsOf(executor).autocommitError));
   }
-  return andThen(attempt(() => write(driver, statement), explainMissingObject), statement.result);
+  const explain = (error: unknown): never => {
+    throw statement.explain?.(error) ?? explainMissingObject(error) ?? error;
+  };
+  return andThen(attempt(() => write(driver, statement), explain), statement.result);
 }
 
 function write(driver: Driver, statement: Statement<unknown>): MaybePromise<Written> {
@@ -84,11 +88,13 @@ function write(driver: Driver, statement: Statement<unknown>): MaybePromise<Writ
   });
 }
 
-function explainMissingObject(error: unknown): never {
-  const [, failure] = MISSING_OBJECTS.find(([pattern]) => pattern.test(String(error))) ?? [];
-  if (failure === undefined) throw error;
+function explainMissingObject(error: unknown): Error | undefined {
+  const failure = isPostgresError(error, "undefinedType", "outbox_tasks")
+    ? "cannot change the job: the table outbox_tasks"
+    : MISSING_OBJECTS.find(([pattern]) => pattern.test(String(error)))?.[1];
+  if (failure === undefined) return undefined;
   const fix = "run `outbox migrate up` or your application's migrations, and check the option `schema`";
-  throw new Error(`${failure} does not exist; ${fix}`, { cause: error });
+  return new Error(`${failure} does not exist; ${fix}`, { cause: error });
 }
 
 /** Returns a connection on which all functions of this package use the tables in this PostgreSQL schema or MySQL database. */

@@ -11,6 +11,7 @@ import type { EngineSettings } from "./messages.js";
 import { mysqlUrl } from "./mysql/url.js";
 import { toJson } from "./payload.js";
 import { shared } from "./shared.js";
+import { qualified } from "./statement.js";
 import * as validate from "./validate.js";
 
 type Table = Record<string, unknown>;
@@ -32,12 +33,7 @@ export function checkEngineOptions(
   const config = copyTable("config", options.config ?? {});
   const { url, schema: schemaInUrl } = parseDatabase(options.database);
   const schema = validate.optionalText("schema", options.schema, 63) ?? (schemaInUrl || undefined);
-  const writers = placeDatabase(config, url);
-  if (schema) {
-    const store = tableAt(config, ["store"]);
-    if (/^sqlite:/i.test(String(store.url))) throw new TypeError("schema: is only for PostgreSQL; remove it");
-    setOnce(config, ["store", "postgres", "schema"], schema, "schema");
-  }
+  const writers = hasUrl(config, "store") ? placeSource(config, url, schema) : placeStore(config, url, schema);
   const metrics = validate.optionalText("metrics", options.metrics, 255);
   if (metrics) setOnce(config, ["http", "listen"], metrics, "metrics");
   for (const [queue, policy] of policies) {
@@ -53,22 +49,44 @@ export function checkEngineOptions(
   };
 }
 
-/** The application's database is the store, unless the configuration names one. It is then a source. */
-function placeDatabase(config: Table, url: string): EngineSettings["writers"] {
-  const hasUrl = (name: string) =>
-    config[name] != null && ["url", "url_file"].some((key) => tableAt(config, [name])[key] != null);
-  if (url.startsWith("postgres:") || !hasUrl("store")) {
-    if (url.startsWith("mysql:")) {
-      throw new TypeError(
-        "config.store.url: is missing; MySQL is a source, so the jobs need a separate store, which all workers share; " +
-          'pass config: { store: { url: "postgres://…" } }, or "sqlite://outbox.db" on a single machine',
-      );
-    }
-    setOnce(config, ["store", "url"], url, "database");
-    return undefined;
+function hasUrl(config: Table, table: "store" | "source"): boolean {
+  return config[table] != null && ["url", "url_file"].some((key) => tableAt(config, [table])[key] != null);
+}
+
+/** The application's database is the store, unless the configuration names one. */
+function placeStore(config: Table, url: string, schema: string | undefined): undefined {
+  if (url.startsWith("mysql:")) {
+    throw new TypeError(
+      "config.store.url: is missing; MySQL is a source, so the jobs need a separate store, which all workers share; " +
+        'pass config: { store: { url: "postgres://…" } }, or "sqlite://outbox.db" on a single machine',
+    );
   }
-  if (!hasUrl("source")) tableAt(config, ["source"]).url = url;
-  return { database: url };
+  setOnce(config, ["store", "url"], url, "database");
+  if (schema) setStoreSchema(config, schema);
+}
+
+/** Returns the application's database as a writer, which a source in the configuration must include. */
+function placeSource(config: Table, url: string, schema: string | undefined): EngineSettings["writers"] {
+  const source = tableAt(config, ["source"]);
+  const isNamed = hasUrl(config, "source") || source.schema != null;
+  if (!hasUrl(config, "source")) source.url = url;
+  if (!schema) return { database: url };
+  if (!url.startsWith("postgres:")) {
+    setStoreSchema(config, schema);
+    return { database: url };
+  }
+  if (schema.includes("*")) throw new TypeError("schema: must name one schema; put a pattern in config.source.schema");
+  source.schema ??= schema;
+  // A connection pooler can reject the search path, so it is sent only if the source could be elsewhere.
+  if (!isNamed) return {};
+  const option = `-c search_path=${qualified(undefined, schema).replace(/[\\\s]/g, "\\$&")}`;
+  return { database: `${url}${url.includes("?") ? "&" : "?"}options=${encodeURIComponent(option)}` };
+}
+
+function setStoreSchema(config: Table, schema: string): void {
+  const isSqlite = /^sqlite:/i.test(String(tableAt(config, ["store"]).url));
+  if (isSqlite) throw new TypeError("schema: is only for PostgreSQL; remove it");
+  setOnce(config, ["store", "postgres", "schema"], schema, "schema");
 }
 
 /** The path alone is not enough, because the containers of different services often run the same one. */

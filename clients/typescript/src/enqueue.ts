@@ -12,8 +12,8 @@ type JobArguments = [queue: string, jobType: string, payload?: unknown, options?
 /**
  * Inserts an event in the transaction of `conn`, without committing. The payload is a JSON value or a `Uint8Array`.
  *
- * @returns The event's id, or `null` if an event with the same queue and `idempotencyKey` exists. On MySQL, the
- * result is always the id, and the relay drops the duplicate.
+ * @returns The event's id, or `null` if an event with the same queue and `idempotencyKey` exists. On a MySQL or
+ * PostgreSQL source, the result is always the id, and the relay drops the duplicate.
  */
 export const enqueue = ((conn: Connection, ...[aggregateType, aggregateId, payload, options = {}]: EventArguments) => {
   return execute(conn, (schema) => insertEvent(aggregateType, aggregateId, encodePayload(payload), options, schema));

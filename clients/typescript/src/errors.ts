@@ -32,7 +32,10 @@ export class WorkerError extends Error {
   override name = "WorkerError";
 }
 
-/** The call needs a store, but the connection is to a source, such as any MySQL database. Nothing was written. */
+/**
+ * The call needs a store, but the connection is to a source, such as any MySQL database. Nothing was written. On
+ * PostgreSQL, the call aborts the transaction, as any failed statement does.
+ */
 export class SourceError extends Error {
   override name = "SourceError";
 }

@@ -3,9 +3,11 @@
 import { createHash, randomUUID, randomUUIDv7 } from "node:crypto";
 
 import { availableAtSql, checkDue, type DueOptions } from "./due.js";
+import { isPostgresError } from "./error-codes.js";
 import { insertRows, type NewRow, readOffset } from "./mysql/insert.js";
 import type { MysqlSession } from "./mysql/session.js";
 import type { StoredPayload } from "./payload.js";
+import { offsetGrantError } from "./source.js";
 import { qualified, type SchemaOption, type Statement } from "./statement.js";
 import { encodeWithContext } from "./tracing.js";
 import * as validate from "./validate.js";
@@ -122,6 +124,10 @@ export function insertEvent(
     async mysql(session) {
       const sum = (lastBits + (await readOffset(session, schema))) % 2 ** 48;
       return mysqlInsert(session, prefix + sum.toString(16).padStart(12, "0"));
+    },
+    explain(error) {
+      const isDenied = isPostgresError(error, "insufficientPrivilege", "outbox_reader");
+      return isDenied ? offsetGrantError(qualified(schema, "outbox_reader"), error) : undefined;
     },
     result({ changedRows, id }) {
       if (changedRows === 0) return null;

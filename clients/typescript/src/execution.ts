@@ -11,7 +11,7 @@ import type { Log } from "./log.js";
 import { attempt } from "./maybe-promise.js";
 import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE, snooze } from "./messages.js";
 import { encodeResult } from "./result.js";
-import { onStore } from "./source.js";
+import { onStore, requireStoreSql } from "./source.js";
 import { qualified, type Statement } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -153,7 +153,10 @@ function getter(read: (execution: Execution) => unknown): PropertyDescriptor {
 function ackStatement(token: string, receipt: string | null, schema: string | undefined): Statement<void> {
   const target = qualified(schema, "outbox_ack");
   return {
-    postgres: [(condition) => `SELECT 1 FROM ${target}($1::text, $2::text) WHERE ${condition}`, [token, receipt]],
+    postgres: [
+      (condition) => `${requireStoreSql(schema)} SELECT 1 FROM ${target}($1::text, $2::text) WHERE ${condition}`,
+      [token, receipt],
+    ],
     sqlite: [`INSERT INTO ${target} (token, result) VALUES (?, ?)`, [token, receipt]],
     autocommitError:
       "so the ack would not commit together with your writes; " +

@@ -6,7 +6,7 @@ import type { Connection, DatabaseCall } from "./executor.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import { decodePayload } from "./payload.js";
 import { withResult } from "./result.js";
-import { onStore } from "./source.js";
+import { onStore, requireStoreSql } from "./source.js";
 import { DIALECTS, qualified, type SchemaOption, type StoreDialect } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -57,10 +57,10 @@ const COLUMNS = `CAST(id AS text) AS id, queue, event_type AS type, aggregate_ty
 
 const TIMES = Object.entries({ due: "available_at", created: "created_at", settled: "settled_at", failed: "failed_at" });
 
-export const SQLITE_PAYLOAD =
+const SQLITE_PAYLOAD =
   "CASE typeof(payload) WHEN 'text' THEN payload END AS json, CASE typeof(payload) WHEN 'blob' THEN hex(payload) END AS hex";
 
-const PAYLOADS = { postgres: "CAST(payload AS text) AS json, encode(payload_bytes, 'hex') AS hex", sqlite: SQLITE_PAYLOAD };
+export const PAYLOADS = { postgres: "CAST(payload AS text) AS json, encode(payload_bytes, 'hex') AS hex", sqlite: SQLITE_PAYLOAD };
 
 /**
  * Returns the job's state and result, or `null` if the job does not exist or is no longer retained. A merged unique job
@@ -84,7 +84,7 @@ export const getJob = ((conn: Connection, id: string, options: SchemaOption = {}
 export function selectJobRows(driver: Driver, schema: string | undefined, id: string): MaybePromise<JobRow[]> {
   const dialect = driver.dialect as StoreDialect;
   const sql = `SELECT ${jobColumns(dialect)} FROM ${qualified(schema, "outbox_tasks")} WHERE id = ${DIALECTS[dialect].id}`;
-  return driver.query(sql, [id]) as MaybePromise<JobRow[]>;
+  return driver.query(dialect === "postgres" ? `${requireStoreSql(schema)} ${sql}` : sql, [id]) as MaybePromise<JobRow[]>;
 }
 
 /** Returns the columns of a `JobRow`. */

@@ -4,12 +4,12 @@ import { type Driver, driverFor } from "./drivers.js";
 import type { Connection, Executor } from "./executor.js";
 import { failsWith } from "./mysql/sql.js";
 import { SCRIPTS } from "./packaged-sql.js";
-import { isSource } from "./source.js";
+import { hasTable, isSource } from "./source.js";
 import { qualified, type SchemaOption } from "./statement.js";
 import * as validate from "./validate.js";
 
 interface MigrateOptions extends SchemaOption {
-  /** Creates the tables of a source instead of a store. It is for SQLite, because MySQL is always a source. */
+  /** Creates the tables of a source instead of a store. MySQL is always a source. */
   source?: boolean | undefined;
 }
 
@@ -24,7 +24,8 @@ const STATEMENT = /^CREATE TRIGGER[^]*?^END;$|^[A-Z][^]*?;$/gm;
 // The schema on the search_path that has the tables. Otherwise, `public` is preferred, because it is the relay's default.
 const DEFAULT_SCHEMA = `SELECT nspname::text AS name FROM pg_catalog.pg_namespace n,
     array_position(current_schemas(false), nspname) AS place,
-    LATERAL (SELECT EXISTS (SELECT FROM pg_catalog.pg_class WHERE relnamespace = n.oid AND relname = 'outbox_migrations')) t (has_tables)
+    LATERAL (SELECT EXISTS (SELECT FROM pg_catalog.pg_class
+      WHERE relnamespace = n.oid AND relname IN ('outbox_migrations', 'outbox_reader'))) t (has_tables)
   WHERE place IS NOT NULL OR (nspname = 'public' AND has_tables)
   ORDER BY has_tables DESC, NOT has_tables AND nspname = 'public' DESC, place LIMIT 1`;
 
@@ -41,7 +42,9 @@ export async function migrate(conn: Connection, options: MigrateOptions = {}): P
   const db = driverFor(conn);
   if (db.dialect === "postgres") {
     const schema = options.schema ?? db.schema ?? ((await db.query(DEFAULT_SCHEMA, []))[0]?.name as string | undefined);
-    await db.run(migrationSql("postgres", { ...options, schema }), []);
+    const script = migrationSql("postgres", { ...options, schema });
+    await requireSameKind(db, options.source ?? false, schema ?? "public");
+    await db.run(script, []);
     return;
   }
   const { source, schema = db.schema } = options;
@@ -59,7 +62,7 @@ export async function migrate(conn: Connection, options: MigrateOptions = {}): P
     await db.run("BEGIN IMMEDIATE", []);
   }
   try {
-    await checkSqliteRole(db, source ?? false);
+    await requireSameKind(db, source ?? false);
     for (const sql of firstStatements) await db.run(sql, []);
     if (!source) {
       const [row] = await db.query("SELECT CAST(coalesce(max(version), 0) AS text) AS newest FROM _outbox_migrations", []);
@@ -85,12 +88,14 @@ async function migrateMysql(executor: Executor, statements: string[]): Promise<v
   for (const sql of [...statements, "COMMIT"]) await executor.run(sql, []);
 }
 
-async function checkSqliteRole(db: Driver, source: boolean): Promise<void> {
-  if (!source && (await isSource(db))) {
-    throw new Error("cannot migrate the database as a store, because it is a source; pass source: true");
+/** Without a schema, the database is a SQLite file. */
+async function requireSameKind(db: Driver, source: boolean, schema?: string): Promise<void> {
+  const [place, other] = schema === undefined ? ["the database", "file"] : [`the schema ${schema}`, "schema"];
+  if (!source && (await isSource(db, schema))) {
+    throw new Error(`cannot migrate ${place} as a store, because it is a source; pass source: true`);
   }
-  if (source && (await db.query("SELECT name FROM sqlite_master WHERE name = '_outbox_migrations'", [])).length > 0) {
-    throw new Error("cannot migrate the database as a source, because it is a store; remove source: true, or use another file");
+  if (source && (await hasTable(db, "outbox_queues", schema))) {
+    throw new Error(`cannot migrate ${place} as a source, because it is a store; remove source: true, or use another ${other}`);
   }
 }
 
@@ -129,8 +134,7 @@ function scriptOf(dialect: Executor["dialect"], options: ScriptOptions): { scrip
   validate.options(options, ["after", "schema", "source"]);
   const { source } = options;
   if (source != null && typeof source !== "boolean") throw new TypeError("source: must be a boolean");
-  if (source && dialect === "postgres") throw new RangeError("source: PostgreSQL is always a store; leave it out");
   const after = validate.integer("after", options.after ?? 0, 0, MAX_VERSION);
-  const parts = SCRIPTS[source && dialect === "sqlite" ? "sqlite-source" : dialect];
+  const parts = SCRIPTS[source && dialect !== "mysql" ? (`${dialect}-source` as const) : dialect];
   return { script: parts.map(([version, sql]) => (version === 0 || version > after ? sql : "")).join(""), after };
 }

@@ -1,8 +1,10 @@
 // Recognises a source, and explains what it cannot do. The relay copies a source's rows to its store, which has their state.
 
 import type { Driver } from "./drivers.js";
+import { isPostgresError } from "./error-codes.js";
 import { SourceError } from "./errors.js";
 import { andThen, attempt, type MaybePromise } from "./maybe-promise.js";
+import { qualified } from "./statement.js";
 
 const SEPARATE_STORE = "this database is a source, and the relay keeps the job's state in a separate store";
 
@@ -21,15 +23,41 @@ export function sourceError(action: StoreAction): SourceError {
   return new SourceError(`cannot ${action} the job: ${SEPARATE_STORE}; ${FIXES[action]}`);
 }
 
+export function offsetGrantError(readerTable: string, cause: unknown): Error {
+  const fix = `run GRANT SELECT (id_offset) ON ${readerTable} TO your_user`;
+  return new Error(`cannot enqueue with an idempotency key: this user may not read the source's offset; ${fix}`, { cause });
+}
+
 export function isSource(driver: Driver, schema?: string): MaybePromise<boolean> {
-  if (driver.dialect !== "sqlite") return driver.dialect === "mysql";
+  if (driver.dialect === "mysql") return true;
+  if (driver.dialect === "postgres") return hasTable(driver, "outbox_reader", schema);
   const sql = "SELECT name FROM pragma_table_info('outbox_tasks', ?) WHERE name = 'inserted_us'";
   return andThen(driver.query(sql, [schema ?? null]), (rows) => rows.length > 0);
 }
 
+/** Whether the SQLite file, or the PostgreSQL schema in which the connection finds `outbox_tasks`, has this table. */
+export async function hasTable(driver: Driver, name: string, schema?: string): Promise<boolean> {
+  const postgres = `SELECT 1 AS found FROM pg_catalog.pg_class AS tasks JOIN pg_catalog.pg_class AS other USING (relnamespace)
+    WHERE tasks.oid = to_regclass($1::text) AND other.relname = $2::text`;
+  const rows =
+    driver.dialect === "postgres"
+      ? driver.query(postgres, [qualified(schema, "outbox_tasks"), name])
+      : driver.query("SELECT name FROM sqlite_master WHERE name = ?", [name]);
+  return (await rows).length > 0;
+}
+
 /**
- * Calls `run`, unless the database is a source. On a SQLite source, its first statement must be invalid. A test before
- * that statement would be a read, which can make the transaction's first write fail with SQLITE_BUSY.
+ * Returns the start of a PostgreSQL statement that needs a store. It is only parsed, so it needs no privilege, and a source
+ * rejects it with an error of its own. A test before the statement would slow a store down, and an aborted transaction allows none after it.
+ */
+export function requireStoreSql(schema: string | undefined): string {
+  const row = `CAST(NULL AS ${qualified(schema, "outbox_tasks")})`;
+  return `WITH outbox_check AS (SELECT "outbox_store"."status" FROM ${row} AS outbox_store)`;
+}
+
+/**
+ * Calls `run`, unless the database is a source. On PostgreSQL, its statement must start with `requireStoreSql`. On a SQLite
+ * source, it must be invalid. A test before it would be a read, which can make the transaction's first write fail with SQLITE_BUSY.
  */
 export function onStore<T>(
   driver: Driver,
@@ -38,12 +66,13 @@ export function onStore<T>(
   run: () => MaybePromise<T>,
 ): MaybePromise<T> {
   if (driver.dialect === "mysql") throw sourceError(action);
+  const isRefusal = (error: unknown) =>
+    driver.dialect === "postgres"
+      ? isPostgresError(error, "undefinedColumn", "outbox_store.status")
+      : attempt(() => isSource(driver, schema), () => false);
   return attempt(run, (error) =>
-    andThen(
-      attempt(() => isSource(driver, schema), () => false),
-      (isRefused): never => {
-        throw isRefused ? sourceError(action) : error;
-      },
-    ),
+    andThen(isRefusal(error), (isRefused): never => {
+      throw isRefused ? sourceError(action) : error;
+    }),
   );
 }

@@ -20,6 +20,8 @@ export interface Statement<T> {
   selectSqliteId?: [sql: string, parameters: Parameter[]];
   /** The statement returns a row for each change, because the database does not count them. */
   returnsChangedRows?: boolean;
+  /** Returns an error that gives the fix, or `undefined` to keep the database's. */
+  explain?: (error: unknown) => Error | undefined;
   result: (written: Written) => T;
 }
 

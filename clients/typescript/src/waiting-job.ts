@@ -3,7 +3,7 @@
 import { type Driver, runStatement, withDriver } from "./drivers.js";
 import { availableAtSql, checkDue, type DueOptions } from "./due.js";
 import type { Connection, DatabaseCall } from "./executor.js";
-import { onStore, type StoreAction } from "./source.js";
+import { onStore, requireStoreSql, type StoreAction } from "./source.js";
 import { type Parameter, qualified, type SchemaOption, type Statement } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -59,7 +59,10 @@ function change(
   validate.jobId(id);
   const statement: Statement<boolean> = {
     // Only CASE guarantees that the condition is tested first.
-    postgres: [(condition) => `SELECT 1 AS changed WHERE CASE WHEN ${condition} THEN ${postgres} END`, [id, ...values]],
+    postgres: [
+      (condition) => `${requireStoreSql(schema)} SELECT 1 AS changed WHERE CASE WHEN ${condition} THEN ${postgres} END`,
+      [id, ...values],
+    ],
     sqlite: [`${sqlite} WHERE id = ? RETURNING id`, [...values, id]],
     returnsChangedRows: true,
     result: ({ changedRows }) => changedRows > 0,

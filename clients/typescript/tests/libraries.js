@@ -140,3 +140,9 @@ export const SQLITE = {
   Kysely: (path) => withKysely(new Kysely({ dialect: new SqliteDialect({ database: openSqlite(path) }), plugins })),
   Sequelize: (storage) => withSequelize(new Sequelize({ dialect: "sqlite", storage, retry, logging: false })),
 };
+
+/** Returns the libraries for the relay's URL of a database, and the argument with which they open it. */
+export function librariesFor(url) {
+  if (url.startsWith("sqlite://")) return { libraries: Object.entries(SQLITE), location: url.slice("sqlite://".length) };
+  return { libraries: Object.entries(url.startsWith("mysql://") ? MYSQL : POSTGRES), location: url };
+}

@@ -1,4 +1,4 @@
-// Enqueues into a source, given by a path or a mysql:// URL, with each library.
+// Enqueues into a source, given by its URL, with each library.
 // clients/tests/test_sources.py has the same calls in Python.
 
 import assert from "node:assert/strict";
@@ -9,17 +9,17 @@ import { argv } from "node:process";
 import { defineJob, enqueue, enqueueJob } from "outbox-client";
 
 import { connect } from "./database.js";
-import { MYSQL, SQLITE } from "./libraries.js";
+import { librariesFor } from "./libraries.js";
 
-const location = argv[2];
-const isMysql = location.startsWith("mysql://");
+const url = argv[2];
+const { libraries, location } = librariesFor(url);
 const rollback = new Error("roll back");
 
 async function write(conn, name) {
   const options = { eventType: "Paid", destination: "payments", headers: { tenant: "é" }, idempotencyKey: name };
   const id = await enqueue(conn, "Order", name, { text: "é" }, options);
   assert.ok(id);
-  assert.equal(await enqueue(conn, "Order", name, "repeated", options), isMysql ? id : null);
+  assert.equal(await enqueue(conn, "Order", name, "repeated", options), url.startsWith("sqlite://") ? null : id);
   await enqueue(conn, "Order", name, Buffer.from("{}"));
   await enqueue(conn, "Order", name, Buffer.from([0, 255]), { contentType: "image/png" });
   await enqueue(conn, "Order", name, null);
@@ -30,15 +30,15 @@ async function write(conn, name) {
   await enqueueJob(conn, "mail", "send", "scheduled", { runAt: new Date(Date.now() + 86_400_000) });
 }
 
-const driver = isMysql ? "mysql2 without a pool" : "better-sqlite3";
-const { conn, query, close } = await connect(isMysql ? location : `sqlite://${location}`);
+const driver = "the plain driver";
+const { conn, query, close } = await connect(url);
 await query("BEGIN");
 await write(conn, driver);
 await query("COMMIT");
 await close();
 console.log(driver);
 
-for (const [name, open] of Object.entries(isMysql ? MYSQL : SQLITE)) {
+for (const [name, open] of libraries) {
   const library = await open(location);
   const writeAll = (tx) => write(library.adapt(tx), name);
   await assert.rejects(library.transaction((tx) => writeAll(tx).then(() => Promise.reject(rollback))), rollback);

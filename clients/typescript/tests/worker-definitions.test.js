@@ -322,7 +322,7 @@ test("a wrong option is rejected with its name and without secrets", async (t) =
     [{ database, url }, /url: cannot be combined/],
     [{ database, token: "s3cret" }, /token: /],
     [{ database: "app.db", schema: "jobs" }, /schema: is only for PostgreSQL/],
-    [{ database: "postgres:///shop", config: { store: { url: "s3cret" } } }, /config\.store\.url: is already set by database/],
+    [{ database: "postgres:///shop", schema: "*", config: { store: { url: "s3cret" } } }, /schema: must name one schema/],
     [{ database, queues: { mail: { concurrency: 0 } } }, /queues\.mail\.concurrency: /],
     [{ url, queues: { mail: { policy: {} } } }, /policy: needs the option database/],
   ]) {

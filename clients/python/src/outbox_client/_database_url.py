@@ -4,6 +4,8 @@ import os
 import re
 from urllib.parse import parse_qsl, quote, unquote, urlencode
 
+from ._statement import quoted
+
 # Errors omit the value, which may contain a password.
 _EXPECTED = (
     "pass a URL like postgresql://USER:PASSWORD@HOST/DATABASE or mysql://USER:PASSWORD@HOST/DATABASE, "
@@ -46,6 +48,12 @@ def engine_url(database: object) -> str:
     if match or re.search(r"://|:.*@|^\s*\w+\s*=", database):
         raise ValueError(f"database: is not a PostgreSQL, MySQL or SQLite URL; {_EXPECTED}")
     return _sqlite_url(database)
+
+
+def with_search_path(url: str, schema: str) -> str:
+    """The engine combines this parameter with any `options` that the PostgreSQL URL already has."""
+    option = "-c search_path=" + re.sub(r"[\\\s]", r"\\\g<0>", quoted(schema, "postgresql"))
+    return f"{url}{'&' if '?' in url else '?'}options={quote(option, safe='')}"
 
 
 def _mysql_url(rest: str) -> str:

@@ -19,14 +19,14 @@ _IN_TRANSACTION, _IN_FAILED_TRANSACTION = 2, 3
 _TRANSACTION_IN_PROGRESS = 1568
 
 # The Django app adds its own, because only it knows which databases are read.
-enqueue_checks: set[Callable[[Any], None]] = set()
+enqueue_checks: set[Callable[[Any, str | None], None]] = set()
 
 
-def check_enqueue(conn: Any) -> None:
+def check_enqueue(conn: Any, schema: str | None) -> None:
     """Refuses an event or job that could outlive its transaction, or that nothing would read."""
     require_no_other_atomic(conn)
     for check in enqueue_checks:
-        check(conn)
+        check(conn, schema)
 
 
 def require_no_other_atomic(conn: Any) -> None:

@@ -14,7 +14,7 @@ from ._outcome import ACKED_IN_SQL, failure
 from ._receipt import to_receipt
 from ._session import Session
 from ._source_table import SourceTable
-from ._sources import is_source
+from ._sources import is_source, schema_in_search_path
 from ._statement import Statement
 from ._store_table import COMPLETE, StoreTable, update_job
 from ._waiting_job import drained_jobs
@@ -27,7 +27,12 @@ _MAX_GENERATIONS = 1000
 
 
 async def job_table(db: Session, schema: str | None) -> JobTable:
-    return SourceTable(db, schema) if await is_source(db, schema) else StoreTable(db, schema)
+    if not await is_source(db, schema):
+        return StoreTable(db, schema)
+    if schema is None and await db.dialect() == "postgresql":
+        # A job that selects its tenant changes the search path.
+        schema = await schema_in_search_path(db)
+    return SourceTable(db, schema)
 
 
 class Drain:

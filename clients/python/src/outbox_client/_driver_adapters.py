@@ -202,6 +202,12 @@ def is_mysql_error(error: Exception, *numbers: int) -> bool:
     return any(getattr(error, "orig", error).args[:1] == (number,) for number in numbers)
 
 
+def is_postgresql_error(error: Exception, *sqlstates: str) -> bool:
+    """SQLAlchemy and Django wrap the driver's error."""
+    errors = (error, error.__cause__)
+    return any(getattr(each, name, None) in sqlstates for each in errors for name in ("sqlstate", "pgcode"))
+
+
 def _run_on_cursor(cursor: Any, sql: str, parameters: Parameters | None) -> Result:
     cursor.execute(sql, parameters)
     return Result(cursor.rowcount, list(cursor.fetchall()) if cursor.description else [])

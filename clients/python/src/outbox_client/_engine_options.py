@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Any
 
 from . import _validate as validate
-from ._database_url import engine_url
+from ._database_url import engine_url, with_search_path
 
 PROTOCOL = 1
 
@@ -50,24 +50,15 @@ class EngineOptions:
         self._config = _copy(config)
         store = _table(self._config, "store")
         self._is_source = _has_url(store)
-        if self._is_source and scheme == "postgres":
-            raise ValueError(
-                "config: must not set store.url or store.url_file, because a PostgreSQL database is its own "
-                "store; pass the URL as database"
-            )
         if scheme == "mysql" and not self._is_source:
             raise ValueError(
                 "config: store.url is missing; MySQL is a source, so the jobs' state needs a store: pass "
                 'config={"store": {"url": "postgres://..."}}, or "sqlite://outbox.db" on a single machine'
             )
-        if schema is not None:
-            if self._is_source:
-                raise ValueError(
-                    "schema: applies only if database is PostgreSQL; set store.postgres.schema in config"
-                )
-            if scheme == "sqlite":
-                raise ValueError("schema: applies only to PostgreSQL; omit it for SQLite")
-            _table(store, "postgres")["schema"] = validate.text("schema", schema, 63)
+        self._schema = validate.optional_text("schema", schema, 63)
+        self._names_source = bool(_table(dict(self._config), "source").keys() & {"url", "url_file", "schema"})
+        if self._schema is not None:
+            self._place_schema(self._schema, scheme)
         if metrics is not None:
             _table(self._config, "http")["listen"] = validate.text("metrics", metrics, 255)
 
@@ -87,9 +78,25 @@ class EngineOptions:
                 _table(config["queues"], queue).setdefault("workers", True)
         request = {"protocol": PROTOCOL, "token": token, "worker": worker, "config": config}
         if "source" in config:
-            own = {"database": self._url()} if self._is_source else {}
-            request["writers"] = own if self._writers is None else dict(self._writers)
+            request["writers"] = self._own_writers() if self._writers is None else dict(self._writers)
         return json.dumps({**request, **self._fields}).encode() + b"\n"
+
+    def _place_schema(self, schema: str, scheme: str) -> None:
+        if scheme != "postgres":
+            fix = "set store.postgres.schema in config" if self._is_source else "omit it for SQLite"
+            raise ValueError(f"schema: applies only if database is PostgreSQL; {fix}")
+        if not self._is_source:
+            _table(self._config["store"], "postgres")["schema"] = schema
+        elif "*" in schema:
+            raise ValueError("schema: must name one schema; put a pattern in config, as source.schema")
+        else:
+            _table(self._config, "source").setdefault("schema", schema)
+
+    def _own_writers(self) -> dict[str, str]:
+        # A connection pooler can reject the search path, so it is sent only if the source could be elsewhere.
+        if not self._is_source or (self._schema and not self._names_source):
+            return {}
+        return {"database": with_search_path(self._url(), self._schema) if self._schema else self._url()}
 
     def _url(self) -> str:
         return engine_url(self._database() if callable(self._database) else self._database)

@@ -48,7 +48,7 @@ def enqueue(
     `queue`, `destination`, `content_type` and those of `enqueue_job` except `unique_key`.
 
     Returns the event's id, or `None` if an event with the same queue and `idempotency_key` exists.
-    On MySQL, a duplicate returns the same id again, and the relay drops it.
+    On a MySQL or PostgreSQL source, a duplicate returns the same id again, and the relay drops it.
     An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable.
     """
     _require_connection(conn)

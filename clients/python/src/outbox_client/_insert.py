@@ -9,9 +9,11 @@ from uuid import uuid7
 
 from . import _mysql_insert as mysql
 from ._django_connections import check_enqueue
+from ._driver_adapters import is_postgresql_error
 from ._drivers import is_django
 from ._event import Event, Insert, key_hash
 from ._session import Session
+from ._sources import offset_grant_error
 from ._statement import SQLITE_NOW, Dialect, Parameters, Statement, qualified
 
 _INSERT = """INSERT INTO {target} (id, queue, aggregate_type, aggregate_id, event_type, content_type, headers,
@@ -34,11 +36,13 @@ _SQLITE_KEY_ID = """? || printf('%012x', (CAST(? AS INTEGER)
     + coalesce((SELECT seq FROM {database}sqlite_sequence WHERE name = 'outbox_identity'), 0))
     & 281474976710655)"""
 
+_INSUFFICIENT_PRIVILEGE = "42501"
+
 
 async def insert_one(db: Session, insert: Insert) -> str | None:
     """Returns the stored id, or `None` for a duplicate."""
     event, key, schema = insert
-    if await _check_connection(db) == "mysql":
+    if await _check_connection(db, schema) == "mysql":
         event_id = str(uuid7())
         if key is not None:
             event_id = mysql.id_for_key(event.queue, key, await mysql.read_offset(db, schema))
@@ -58,17 +62,17 @@ async def insert_all(db: Session, events: list[Event], schema: str | None) -> li
     if not events:
         return []
     by_id = {str(uuid7()): event for event in events}
-    if await _check_connection(db) == "mysql":
+    if await _check_connection(db, schema) == "mysql":
         await mysql.insert(db, by_id, schema)
     else:
         await db.execute(_batch(by_id, schema))
     return list(by_id)
 
 
-async def _check_connection(db: Session) -> Dialect:
+async def _check_connection(db: Session, schema: str | None) -> Dialect:
     dialect = await db.dialect()
     if is_django(db.conn):
-        check_enqueue(db.conn)
+        check_enqueue(db.conn, schema)
     return dialect
 
 
@@ -78,7 +82,7 @@ async def _insert_with_key(db: Session, event: Event, key: str, schema: str | No
     postgresql = returning, [event.queue, key, *_postgresql_values(event), event.queue, key]
     hash_parts: Parameters = [str(part) for part in key_hash(event.queue, key)]
     sqlite = _sqlite_insert(_SQLITE_KEY_ID), [*hash_parts, *event]
-    with _explain_missing_function():
+    with _explain_key_errors(schema):
         changed, rows = await db.fetch(
             Statement(qualified(schema, "outbox_tasks"), postgresql, sqlite, schema=schema)
         )
@@ -120,11 +124,13 @@ def _sqlite_insert(id_sql: str) -> str:
 
 
 @contextmanager
-def _explain_missing_function() -> Iterator[None]:
+def _explain_key_errors(schema: str | None) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        # Each library stores the SQLSTATE elsewhere, but only that error has this signature, in any language.
+        if is_postgresql_error(error, _INSUFFICIENT_PRIVILEGE) and "outbox_reader" in str(error):
+            raise offset_grant_error(schema, "postgresql") from error
+        # Only the error for a missing function has this signature, in any language.
         if "outbox_id_for_key(text, text)" not in str(error):
             raise
         raise RuntimeError(

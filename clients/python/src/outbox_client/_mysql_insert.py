@@ -6,7 +6,8 @@ from contextlib import suppress
 from ._driver_adapters import is_mysql_error
 from ._event import MAX_DELAY, Event, key_hash
 from ._session import Session
-from ._statement import MYSQL_NOW_US, Parameters, Statement, qualified, quoted
+from ._sources import offset_grant_error
+from ._statement import MYSQL_NOW_US, Parameters, Statement, qualified
 
 _BINARY_CONTENT_TYPE = "application/octet-stream"
 
@@ -64,11 +65,7 @@ async def read_offset(db: Session, schema: str | None) -> int:
     except Exception as error:
         if not is_mysql_error(error, *_ACCESS_DENIED):
             raise
-        name = ".".join(quoted(part, "mysql") for part in reader)
-        raise RuntimeError(
-            "cannot enqueue with an idempotency key: this user may not read the source's offset; "
-            f"run GRANT SELECT (id_offset) ON {name} TO your_user"
-        ) from error
+        raise offset_grant_error(schema, "mysql") from error
     if offset is None:
         raise RuntimeError(
             "cannot enqueue with an idempotency key: outbox_reader has lost its row, as it does in a dump of "

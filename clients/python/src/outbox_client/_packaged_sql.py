@@ -16,7 +16,8 @@ def load() -> dict[str, Script]:
         scripts: dict[str, Script] = json.loads(BUNDLE.read_bytes())
         return scripts
     root = Path(__file__).resolve().parents[4]
-    return {dialect: _expand(root, dialect) for dialect in ("postgres", "sqlite", "mysql", "sqlite-source")}
+    names = ("postgres", "sqlite", "mysql", "sqlite-source", "postgres-source")
+    return {name: _expand(root, name) for name in names}
 
 
 def _expand(root: Path, dialect: str) -> Script:

@@ -7,6 +7,7 @@ header, so that a rollback undoes both.
 import hashlib
 import json
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 from uuid import UUID
@@ -15,7 +16,7 @@ from ._job_info import StoredJob, stored_headers
 from ._job_table import JobTable
 from ._mysql_insert import id_for_key, read_offset
 from ._session import Session
-from ._statement import Parameters, Statement
+from ._statement import Parameters, Statement, qualified
 
 # Its value is a JSON object with some fields of `StoredJob`.
 _STATE_HEADER = "x-outbox-drain"
@@ -24,12 +25,18 @@ _STATE_HEADER = "x-outbox-drain"
 _JSON_TYPE = re.compile(r"[^;]*[/+]json\s*(;|$)", re.IGNORECASE)
 
 _TEXTS = ("id", "queue", "event_type", "aggregate_type", "aggregate_id", "content_type", "headers")
-_SHARED_COLUMNS = "seq, inserted_us, max_retries, priority, payload"
-_SQLITE_COLUMNS = f"{', '.join(_TEXTS)}, NULL, {_SHARED_COLUMNS}, available_at"
+_NUMBERS = "seq, inserted_us, max_retries, priority"
+_SQLITE_COLUMNS = f"{', '.join(_TEXTS)}, NULL, {_NUMBERS}, payload, available_at"
 # The server does not convert bytes to the connection's character set.
 _MYSQL_TEXTS = ", ".join(f"CAST({name} AS BINARY)" for name in (*_TEXTS, "idempotency_key"))
-_MYSQL_COLUMNS = f"{_MYSQL_TEXTS}, {_SHARED_COLUMNS}, inserted_us DIV 1000 + delay_seconds * 1000"
-_HAS_SEQ = "seq = CAST(? AS SIGNED INTEGER)"
+_MYSQL_COLUMNS = f"{_MYSQL_TEXTS}, {_NUMBERS}, payload, inserted_us DIV 1000 + delay_seconds * 1000"
+# Drivers can be set up to convert JSON, UUIDs and times.
+_POSTGRESQL_TEXTS = ", ".join(f"CAST({name} AS text)" for name in (*_TEXTS, "idempotency_key"))
+_POSTGRESQL_COLUMNS = f"""{_POSTGRESQL_TEXTS}, {_NUMBERS}, CAST(payload AS text),
+    CASE WHEN isfinite(available_at) THEN CAST(extract(epoch FROM available_at) * 1000 AS bigint) END,
+    payload_bytes"""
+_POSTGRESQL_JSON_COLUMNS = ("headers", "payload")
+_COLUMNS = {"sqlite": _SQLITE_COLUMNS, "mysql": _MYSQL_COLUMNS, "postgresql": _POSTGRESQL_COLUMNS}
 
 
 class _Row(NamedTuple):
@@ -47,25 +54,24 @@ class _Row(NamedTuple):
     priority: int | None
     payload: str | bytes | None
     available_at: int | None
+    payload_bytes: bytes | None = None
 
 
 class SourceTable(JobTable):
-    """Changes rows only by `seq`. Otherwise MySQL would lock the whole table against other connections."""
-
     def __init__(self, db: Session, schema: str | None) -> None:
         super().__init__(db, schema)
-        # The row of each job. MySQL also accepts later rows with the same id, which the relay would drop.
+        # The row of each job. Except on SQLite, later rows can have the same id. The relay would drop them.
         self._rows: dict[str, _Row] = {}
-        self._repeated_rows: dict[str, set[int]] = {}
+        self._repeated_rows: dict[str, list[_Row]] = {}
         self._finished: dict[str, StoredJob] = {}
 
     async def _unfinished(self, condition: str, parameters: Parameters) -> list[StoredJob]:
         jobs: dict[str, StoredJob] = {}
         for row, job in await self._select(condition, parameters):
             if job.id in self._finished:
-                await self._delete(row.seq)
+                await self._delete(row)
             elif job.id in jobs:
-                self._repeated_rows.setdefault(job.id, set()).add(row.seq)
+                self._repeated_rows.setdefault(job.id, []).append(row)
             else:
                 jobs[job.id], self._rows[job.id] = job, row
         return list(jobs.values())
@@ -73,7 +79,7 @@ class SourceTable(JobTable):
     async def read(self, job: StoredJob) -> StoredJob | None:
         if job.id in self._finished:
             return self._finished[job.id]
-        rows = await self._select(_HAS_SEQ, [str(self._rows[job.id].seq)])
+        rows = await self._select(await self._matches(self._rows[job.id]), [])
         # SQLite uses the number of a row again after a rollback.
         return next((current for _, current in rows if current.id == job.id), None)
 
@@ -88,42 +94,52 @@ class SourceTable(JobTable):
     async def postpone(self, job: StoredJob, milliseconds: int, error: str, retry_count: int) -> None:
         available_at = await self.now() + milliseconds
         job = job._replace(available_at=available_at, last_error=error, retry_count=retry_count)
-        await self._update(job, "headers = ?", [_headers_with_state(job)])
+        await self._update(job, {"headers": _headers_with_state(job)})
 
     async def copy_payload(self, original: StoredJob, job: StoredJob) -> None:
         row, headers = self._rows[original.id], _headers_with_state(job._replace(headers=original.headers))
-        await self._update(
-            job, "payload = ?, content_type = ?, headers = ?", [row.payload, row.content_type, headers]
-        )
+        values = {"payload": row.payload, "content_type": row.content_type, "headers": headers}
+        if await self._db.dialect() == "postgresql":
+            values["payload_bytes"] = row.payload_bytes
+        await self._update(job, values)
 
     async def reset(self) -> None:
         await self._execute("DELETE FROM {target}", [])
 
     async def _finish(self, job: StoredJob) -> None:
         if await self.read(job):
-            for seq in [self._rows[job.id].seq, *self._repeated_rows.get(job.id, ())]:
-                await self._delete(seq)
+            for row in [self._rows[job.id], *self._repeated_rows.pop(job.id, ())]:
+                await self._delete(row)
         self._finished[job.id] = job._replace(settled_at=await self.now())
 
-    async def _delete(self, seq: int) -> None:
-        await self._execute(f"DELETE FROM {{target}} WHERE {_HAS_SEQ}", [str(seq)])
+    async def _matches(self, row: _Row) -> str:
+        """Returns the condition for one row. Without `seq`, MySQL would lock the whole table."""
+        if row.id and await self._db.dialect() == "postgresql":
+            # A handler's commit can give the row another `seq`.
+            return f"id = '{UUID(row.id)}' AND inserted_us = {row.inserted_us}"
+        return f"seq = {row.seq}"
 
-    async def _update(self, job: StoredJob, assignments: str, parameters: Parameters) -> None:
+    async def _delete(self, row: _Row) -> None:
+        await self._execute(f"DELETE FROM {{target}} WHERE {await self._matches(row)}", [])
+
+    async def _update(self, job: StoredJob, values: Mapping[str, str | bytes | None]) -> None:
         if await self.read(job):
-            update = f"UPDATE {{target}} SET {assignments} WHERE {_HAS_SEQ}"
-            await self._execute(update, [*parameters, str(self._rows[job.id].seq)])
+            casts = _POSTGRESQL_JSON_COLUMNS if await self._db.dialect() == "postgresql" else ()
+            changes = ", ".join(
+                f"{name} = {'CAST(? AS text)::json' if name in casts else '?'}" for name in values
+            )
+            update = f"UPDATE {{target}} SET {changes} WHERE {await self._matches(self._rows[job.id])}"
+            await self._execute(update, list(values.values()))
 
     async def _execute(self, sql: str, parameters: Parameters) -> None:
         await self._db.execute(Statement.portable(self._table, sql, parameters))
 
     async def _select(self, condition: str, parameters: Parameters) -> list[tuple[_Row, StoredJob]]:
-        sqlite, mysql = (
-            (f"SELECT {columns} FROM {{target}} WHERE {condition} ORDER BY seq", parameters)
-            for columns in (_SQLITE_COLUMNS, _MYSQL_COLUMNS)
-        )
-        is_mysql = await self._db.dialect() == "mysql"
-        rows = await self._db.query(Statement(self._table, sqlite=sqlite, mysql=mysql))
-        decoded = [_decode_mysql(_Row(*row)) if is_mysql else _Row(*row) for row in rows]
+        dialect = await self._db.dialect()
+        order = "inserted_us, seq" if dialect == "postgresql" else "seq"
+        select = f"SELECT {_COLUMNS[dialect]} FROM {{target}} WHERE {condition} ORDER BY {order}"
+        rows = await self._db.query(Statement.portable(self._table, select, parameters))
+        decoded = [_decode_mysql(_Row(*row)) if dialect == "mysql" else _Row(*row) for row in rows]
         return [(row, _stored_job(row, await self._id(row))) for row in decoded]
 
     async def _id(self, row: _Row) -> str:
@@ -131,10 +147,16 @@ class SourceTable(JobTable):
         if row.id:
             return str(UUID(row.id))
         if row.idempotency_key:
-            offset = await read_offset(self._db, self._schema)
-            return id_for_key(row.queue or "default", row.idempotency_key, offset)
+            return id_for_key(row.queue or "default", row.idempotency_key, await self._offset())
         digest = hashlib.sha256(f"\0{row.seq}\0{row.inserted_us}".encode()).digest()
         return str(UUID(bytes=(row.inserted_us // 1000).to_bytes(6) + digest[6:16], version=7))
+
+    async def _offset(self) -> int:
+        if await self._db.dialect() == "mysql":
+            return await read_offset(self._db, self._schema)
+        select = Statement(qualified(self._schema, "outbox_reader"), ("SELECT id_offset FROM {target}", []))
+        [(offset,)] = await self._db.query(select)
+        return int(offset)
 
 
 def _decode_mysql(row: _Row) -> _Row:
@@ -167,7 +189,7 @@ def _stored_job(row: _Row, job_id: str) -> StoredJob:
         last_error=None,
         receipt=None,
         payload=row.payload,
-        payload_bytes=None,
+        payload_bytes=row.payload_bytes,
         available_at=row.available_at,
         created_at=created_at,
         updated_at=created_at,

@@ -6,6 +6,7 @@ from uuid import NIL, UUID
 
 from . import _validate as validate
 from ._django_connections import require_no_other_atomic
+from ._driver_adapters import is_postgresql_error
 from ._drivers import is_django
 from ._event import due_time
 from ._session import AsyncSession, BlockingSession, Session, run_blocking
@@ -23,7 +24,7 @@ _SQLITE_RESCHEDULE = f"""UPDATE {{target}}
     WHERE id = ? RETURNING 1"""
 
 _SQLITE_VIEW = "outbox_waiting_jobs"
-_UNDEFINED_FUNCTION = "42883"
+_UNDEFINED_FUNCTION, _UNDEFINED_TYPE = "42883", "42704"
 
 # The ids of the jobs that `drain` is running. It does not claim them, so their rows still look like waiting.
 drained_jobs: set[str] = set()
@@ -116,8 +117,6 @@ async def _change(
 
 
 def _lacks_migration(error: Exception) -> bool:
-    """SQLAlchemy and Django wrap the driver's error. SQLite has no code for a missing table."""
-    codes = {
-        getattr(each, name, None) for each in (error, error.__cause__) for name in ("sqlstate", "pgcode")
-    }
-    return _UNDEFINED_FUNCTION in codes or bool(re.search(f"no such table: .*{_SQLITE_VIEW}", str(error)))
+    """SQLite has no code for a missing table."""
+    is_view_missing = re.search(f"no such table: .*{_SQLITE_VIEW}", str(error))
+    return bool(is_view_missing) or is_postgresql_error(error, _UNDEFINED_FUNCTION, _UNDEFINED_TYPE)

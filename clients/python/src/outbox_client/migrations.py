@@ -8,7 +8,7 @@ from . import _packaged_sql
 from . import _validate as validate
 from ._driver_adapters import is_mysql_error
 from ._session import AsyncSession, BlockingSession, Session, run_blocking
-from ._sources import has_sqlite_table, is_source
+from ._sources import has_table, is_source
 from ._statement import Statement, quoted
 
 __all__ = ["include_object", "migrate", "migrate_async", "migration_sql"]
@@ -26,7 +26,7 @@ def migrate(conn: object, *, schema: str | None = None, source: bool = False) ->
     file is switched to WAL mode. `schema` is for PostgreSQL, where the default is `public`.
 
     A MySQL database gets the tables of a source, and `conn` must not have an open transaction. A SQLite file
-    gets them with `source`.
+    or PostgreSQL schema gets them with `source`.
     """
     run_blocking(_migrate(BlockingSession(conn), schema, source))
 
@@ -47,12 +47,13 @@ def migration_sql(
 
     The PostgreSQL script is one statement, which skips the migrations that the database already has. The
     SQLite script cannot do that, so save it in a file instead of calling this function in a migration.
-    The script of a source, which is for MySQL or for SQLite with `source`, can run repeatedly.
+    The script of a source, which you get for MySQL or with `source`, can run repeatedly.
     """
+    suffix = "-source" if source else ""
     names = {
-        "postgresql": "postgres",
-        "postgres": "postgres",
-        "sqlite": "sqlite-source" if source else "sqlite",
+        "postgresql": f"postgres{suffix}",
+        "postgres": f"postgres{suffix}",
+        "sqlite": f"sqlite{suffix}",
         "mysql": "mysql",
         "mariadb": "mysql",
     }
@@ -60,14 +61,12 @@ def migration_sql(
         raise ValueError(f"dialect: is {dialect!r}, must be 'postgresql', 'sqlite' or 'mysql'")
     after = validate.integer("after", after, 0, 2**31 - 1)
     script = "".join(sql for version, sql in _scripts()[names[dialect]] if not 0 < version <= after)
-    if names[dialect] != "postgres":
+    if not dialect.startswith("postgres"):
         if schema is None:
             return script
         if dialect == "sqlite":
             raise ValueError("schema: SQLite has no schemas; leave it out")
         raise ValueError("schema: on MySQL, the script uses the connection's database; leave it out")
-    if source:
-        raise ValueError("source: a PostgreSQL database is always a store; leave it out")
     name = "public" if schema is None else validate.text("schema", schema, 63)
     if "$outbox" in name:
         raise ValueError("schema: must not contain $outbox, which the script uses as a quote")
@@ -93,7 +92,9 @@ def _table_names() -> frozenset[str]:
 async def _migrate(db: Session, schema: str | None, source: bool) -> None:
     match dialect := await db.dialect():
         case "postgresql":
-            await db.execute_script(migration_sql(dialect, schema=schema, source=source))
+            script = migration_sql(dialect, schema=schema, source=source)
+            await _require_same_kind(db, source, schema or "public")
+            await db.execute_script(script)
         case "mysql":
             await _migrate_mysql(db, migration_sql(dialect, schema=schema))
         case "sqlite":
@@ -134,11 +135,13 @@ async def _migrate_sqlite(db: Session, schema: str | None, source: bool) -> None
         raise
 
 
-async def _require_same_kind(db: Session, source: bool) -> None:
-    if source and await has_sqlite_table(db, "_outbox_migrations"):
-        raise ValueError("source: this file is already a store; leave the option out, or use another file")
-    if not source and await is_source(db):
-        raise ValueError("source: this file is a source, which cannot become a store; pass source=True")
+async def _require_same_kind(db: Session, source: bool, schema: str | None = None) -> None:
+    """Without a schema, the database is a SQLite file."""
+    place, other = ("this file", "file") if schema is None else (f"the schema {schema!r}", "schema")
+    if source and await has_table(db, "outbox_queues", schema):
+        raise ValueError(f"source: {place} is already a store; leave the option out, or use another {other}")
+    if not source and await is_source(db, schema):
+        raise ValueError(f"source: {place} is a source, which cannot become a store; pass source=True")
 
 
 async def _begin(db: Session) -> bool:

@@ -2,6 +2,7 @@
 
 import type { Due } from "../due.js";
 import type { StoredPayload } from "../payload.js";
+import { offsetGrantError } from "../source.js";
 import type { MysqlSession } from "./session.js";
 import { BYTES, encodeBytes, isMysqlError, mysqlTable } from "./sql.js";
 
@@ -68,19 +69,21 @@ export async function insertRows(
 
 /** Returns what the source adds to the id of an idempotency key. */
 export async function readOffset(session: MysqlSession, database: string | undefined): Promise<number> {
-  const [tasks, reader] = ["outbox_tasks", "outbox_reader"].map((table) => mysqlTable(database, table));
+  const [tasks, reader] = [mysqlTable(database, "outbox_tasks"), mysqlTable(database, "outbox_reader")];
   // A user that may only insert can run this, but cannot see outbox_reader.
   const marks = await session.query(`SHOW FULL COLUMNS FROM ${tasks} WHERE \`Comment\` = 'Keys use outbox_reader.id_offset'`);
   if (marks.length === 0) return 0;
-  const failure = (reason: string, cause?: unknown) => new Error(`cannot enqueue with an idempotency key: ${reason}`, { cause });
   // If only outbox_tasks was created again, outbox_reader can lack the column. The name then refers to the outer query's.
   const sql = `SELECT CAST((SELECT id_offset FROM ${reader}) AS CHAR) AS amount FROM (SELECT 0 AS id_offset) AS version_1`;
   const [row] = await session.query(sql).catch((error: unknown) => {
     if (!isMysqlError(error, "tableAccessDenied") && !isMysqlError(error, "columnAccessDenied")) throw error;
-    throw failure(`this user may not read the source's offset; run GRANT SELECT (id_offset) ON ${reader} TO your_user`, error);
+    throw offsetGrantError(reader, error);
   });
   if (typeof row?.amount === "string") return Number(row.amount);
-  throw failure("outbox_reader has lost its row, as it does in a dump of the schema; call migrate, or run `outbox migrate up`");
+  throw new Error(
+    "cannot enqueue with an idempotency key: outbox_reader has lost its row, as it does in a dump of the schema; " +
+      "call migrate, or run `outbox migrate up`",
+  );
 }
 
 /** A row that is larger than MAX_STATEMENT_BYTES gets a statement of its own. */

@@ -1,5 +1,6 @@
 // The parts of a statement on MySQL or MariaDB that no setting of the connection can change.
 
+import { codeOf } from "../error-codes.js";
 import * as validate from "../validate.js";
 
 /** The placeholder for a value from `encodeBytes`. The server does not convert bytes from the connection's character set. */
@@ -30,17 +31,8 @@ export const MYSQL_ERRORS = {
   transactionInProgress: 1568,
 };
 
-interface LibraryError {
-  errno?: unknown;
-  /** Sequelize has the driver's error here. */
-  parent?: { errno?: unknown };
-  /** Prisma has the number in one of these. */
-  meta?: { code?: unknown; driverAdapterError?: { cause?: { originalCode?: unknown } } };
-}
-
 export function isMysqlError(error: unknown, name: keyof typeof MYSQL_ERRORS): boolean {
-  const { errno, parent, meta } = Object(error) as LibraryError;
-  return Number(errno ?? parent?.errno ?? meta?.driverAdapterError?.cause?.originalCode ?? meta?.code) === MYSQL_ERRORS[name];
+  return Number(codeOf(error, "errno")) === MYSQL_ERRORS[name];
 }
 
 /** Resolves to whether the statement has failed with this error. It rejects with any other. */

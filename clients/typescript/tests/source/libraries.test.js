@@ -1,4 +1,4 @@
-// Tests each library on a MySQL or SQLite source. clients/tests/test_typescript.py provides the database.
+// Tests each library on a source. clients/tests/test_typescript.py provides the database.
 
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -11,11 +11,12 @@ import { Snooze, SourceError, Worker } from "outbox-client";
 import { drain, enqueued, reset } from "outbox-client/testing";
 
 import { connect } from "../database.js";
-import { MYSQL, SQLITE } from "../libraries.js";
+import { librariesFor } from "../libraries.js";
 
 const url = env.DATABASE_URL;
 const isMysql = url.startsWith("mysql://");
-const location = isMysql ? url : url.slice("sqlite://".length);
+const isSqlite = url.startsWith("sqlite://");
+const { libraries, location } = librariesFor(url);
 const fails = (call, message) => assert.rejects(async () => call(), message);
 const rollback = new Error("roll back");
 const job = defineJob({ queue: "mail", type: "send" });
@@ -25,7 +26,7 @@ const payloadsOf = (jobs) => jobs.map(({ payload }) => payload);
 const admin = await connect(url);
 after(admin.close);
 
-for (const [name, open] of Object.entries(isMysql ? MYSQL : SQLITE)) {
+for (const [name, open] of libraries) {
   const { db, adapt, transaction, close } = await open(location);
   after(close);
   const rolledBack = (action) => fails(() => transaction((tx) => action(adapt(tx)).then(() => Promise.reject(rollback))), rollback);
@@ -49,13 +50,15 @@ for (const [name, open] of Object.entries(isMysql ? MYSQL : SQLITE)) {
     assert.ok(event.runAt - runAt > -5 && event.runAt - runAt < 1005, `${event.runAt - runAt} ms late`);
     assert.deepEqual([empty.payload, empty.runAt], [Buffer.alloc(0), null]);
     assert.deepEqual(jobs, payloads.map((payload, index) => ({ ...jobs[index], ...options, id: ids[index + 2], payload })));
-    assert.equal(jobs[0].runAt - jobs[0].createdAt, isMysql ? 60_000 : 59_500);
+    // PostgreSQL reads its clock for each column.
+    const delay = jobs[0].runAt - jobs[0].createdAt;
+    assert.equal(admin.isPostgres ? Math.round(delay / 500) * 500 : delay, isMysql ? 60_000 : 59_500);
   });
 
   test(`${name}: a repeated idempotency key runs once`, async () => {
     await reset(adapt(db));
     const id = await job.enqueue(adapt(db), "first", { idempotencyKey: "a" });
-    assert.equal(await job.enqueue(adapt(db), "second", { idempotencyKey: "a" }), isMysql ? id : null);
+    assert.equal(await job.enqueue(adapt(db), "second", { idempotencyKey: "a" }), isSqlite ? null : id);
     assert.deepEqual(payloadsOf(await enqueued(adapt(db))), ["first"]);
     assert.deepEqual(payloadsOf(await drain(workerWith(String), adapt(db))), ["first"]);
     assert.deepEqual(await enqueued(adapt(db)), []);
@@ -85,23 +88,29 @@ for (const [name, open] of Object.entries(isMysql ? MYSQL : SQLITE)) {
     assert.deepEqual(payloadsOf(await enqueued(adapt(db))), ["committed"]);
   });
 
-  test(`${name}: calls that need a store give the way out, and leave the transaction usable`, async () => {
+  test(`${name}: calls that need a store give the way out, and abort only a PostgreSQL transaction`, async () => {
     await reset(adapt(db));
     await transaction(async (tx) => {
       const conn = adapt(tx);
       const id = await job.enqueue(conn, 1);
-      await fails(() => getJob(conn, id), SourceError);
-      await fails(() => cancelJob(conn, id), /^SourceError: cannot cancel the job: this database is a source.*compare its payload/);
-      await fails(() => rescheduleJob(conn, id, { delay: 60 }), /^SourceError: cannot reschedule the job: .*enqueue a new job/);
-      await fails(() => drain(workerWith((running) => running.ack(conn)), conn), /^SourceError: cannot ack the job: .*job\.id/);
+      for (const [call, error] of [
+        [() => getJob(conn, id), SourceError],
+        [() => cancelJob(conn, id), /^SourceError: cannot cancel the job: this database is a source.*compare its payload/],
+        [() => rescheduleJob(conn, id, { delay: 60 }), /^SourceError: cannot reschedule the job: .*enqueue a new job/],
+        [() => drain(workerWith((running) => running.ack(conn)), conn), /^SourceError: cannot ack the job: .*job\.id/],
+      ]) {
+        if (admin.isPostgres) await conn.run("SAVEPOINT refusal", []);
+        await fails(call, error);
+        if (admin.isPostgres) await conn.run("ROLLBACK TO refusal", []);
+      }
     });
     assert.deepEqual((await enqueued(adapt(db))).map(({ runAt }) => runAt), [null]);
   });
 
   test(`${name}: migrate creates a source, and can be repeated`, async (t) => {
     const database = `test_${randomUUID().slice(0, 8)}`;
-    if (isMysql) await admin.query(`CREATE DATABASE ${database}`);
-    const empty = await open(isMysql ? url.replace(/test_\w+/, database) : `${location}-${database}`);
+    if (!isSqlite) await admin.query(`CREATE DATABASE ${database}`);
+    const empty = await open(isSqlite ? `${location}-${database}` : url.replace(/test_\w+/, database));
     t.after(empty.close);
     const conn = adapt(empty.db);
     if (isMysql) await empty.transaction((tx) => fails(() => migrate(adapt(tx)), /cannot migrate in an open transaction/));
@@ -117,16 +126,24 @@ for (const [name, open] of Object.entries(isMysql ? MYSQL : SQLITE)) {
   });
 }
 
-test("migrate turns neither a SQLite source into a store, nor a store into a source", { skip: isMysql }, async () => {
+test("drain deletes a row that a handler's commit has renumbered", { skip: !admin.isPostgres }, async () => {
+  await reset(admin.conn);
+  await admin.query("BEGIN");
+  await job.enqueue(admin.conn, "unique", { uniqueKey: "a" });
+  await job.enqueue(admin.conn, "later");
+  const jobs = await drain(workerWith(async () => void (await admin.query("COMMIT"))), admin.conn);
+  assert.deepEqual([payloadsOf(jobs), await enqueued(admin.conn)], [["unique", "later"], []]);
+});
+
+test("migrate turns neither a SQLite source into a store, nor a store into a source", { skip: !isSqlite }, async () => {
   await fails(() => migrate(admin.conn), /because it is a source; pass source: true/);
   const store = await connect("sqlite://:memory:");
   await migrate(store.conn);
   await fails(() => migrate(store.conn, { source: true }), /because it is a store/);
-  assert.throws(() => migrationSql("postgres", { source: true }), /^RangeError: source: /);
 });
 
 test("the script of a source runs in the parts into which Drizzle splits it", async () => {
-  for (const sql of migrationSql(isMysql ? "mysql" : "sqlite", { source: true }).split("--> statement-breakpoint")) {
+  for (const sql of migrationSql(admin.isPostgres ? "postgres" : url.split(":")[0], { source: true }).split("--> statement-breakpoint")) {
     await admin.query(sql);
   }
 });

@@ -1,4 +1,4 @@
-// Tests a worker whose database is a MySQL or SQLite source. clients/tests/test_typescript.py provides it.
+// Tests a worker whose database is a source. clients/tests/test_typescript.py provides it.
 
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -16,6 +16,7 @@ import { createWorker, until } from "../worker-support.js";
 
 const database = env.DATABASE_URL;
 const isMysql = database.startsWith("mysql://");
+const isSqlite = database.startsWith("sqlite://");
 const config = { store: { url: env.STORE_URL } };
 const job = defineJob({ queue: "mail", type: "send" });
 const ONCE = { once: true, handleSignals: false };
@@ -60,7 +61,7 @@ test("a handler gets the same jobs from the engine as from drain", async (t) => 
   }
 });
 
-test("an idempotency key has the id that the relay derives for a row from SQL", { skip: !isMysql }, async (t) => {
+test("an idempotency key has the id that the relay derives for a row from SQL", { skip: isSqlite }, async (t) => {
   await query("BEGIN");
   const id = await job.enqueue(conn, 1, { idempotencyKey: "from SQL" });
   await query("ROLLBACK");
@@ -94,7 +95,7 @@ test("a worker refuses a source that another store reads", async (t) => {
 });
 
 test("a worker refuses a source that leaves out its database", async (t) => {
-  const source = { url: database.replace(isMysql ? /test_\w+/ : /shop\.db$/, "other_*") };
+  const source = { url: database.replace(isSqlite ? /shop\.db$/ : /test_\w+/, "other_*") };
   const { worker, run } = createWorker(t, { database, config: { ...config, source } });
   worker.handle(job, String);
   await assert.rejects(run(), /^WorkerError: cannot start the engine: .*does not include it/);

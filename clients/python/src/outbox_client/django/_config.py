@@ -51,6 +51,21 @@ def source_url() -> str | None:
     return _read_source_url(table["url_file"]) if "url_file" in table else table.get("url")
 
 
+def store_schema() -> object:
+    postgres = _table("store").get("postgres")
+    return postgres.get("schema", "public") if isinstance(postgres, Mapping) else "public"
+
+
+def source_schema() -> str | None:
+    return _table("source").get("schema")
+
+
+def schema_pattern() -> str | None:
+    """Returns `source.schema` if each tenant has a schema."""
+    schema = source_schema()
+    return schema if isinstance(schema, str) and "*" in schema else None
+
+
 def sqlite_file(url: object) -> Path | None:
     """Returns the absolute path in one of the relay's URLs, or `None` unless that names a SQLite file."""
     if not isinstance(url, str) or not url.startswith("sqlite:"):

@@ -1,34 +1,33 @@
 """Finds the outbox in one of Django's databases, and describes that database to the engine."""
 
 import json
-import os
-import re
 from contextlib import closing
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlencode
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DatabaseError, connections
 
 from .._claimed import log
+from .._session import BlockingSession, run_blocking
+from .._sources import has_table
 from ..migrations import migrate
 from . import _config as config
 from . import _mysql as mysql
-from ._sources import every_database, has_outbox, is_covered, is_mirror, is_source, sqlite_path
+from . import _postgres as postgres
+from ._sources import (
+    every_database,
+    has_outbox,
+    has_tenant_schemas,
+    is_covered,
+    is_mirror,
+    is_source,
+    is_store_schema,
+    sqlite_path,
+)
 
 # The list must fit into an environment variable, which can have 128 kB.
 _MAX_WRITERS_BYTES = 64 * 1024
-
-_PARAMETERS = ["options", "sslmode", "sslrootcert", "sslcert", "sslkey", "channel_binding"]
-# The engine refuses to start if it cannot meet these demands. Leaving them out would weaken its connection.
-_PARAMETERS += ["gssencmode", "require_auth", "requirepeer", "sslcrl", "sslcrldir"]
-# libpq uses these files in ~/.postgresql without being told to.
-_DEFAULT_FILES = {"sslrootcert": "root.crt", "sslcert": "postgresql.crt", "sslkey": "postgresql.key"}
-
-_FIND_SCHEMA = """SELECT coalesce((
-    SELECT nspname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.oid = to_regclass('outbox_tasks')), current_schema())"""
 
 
 def apply_migrations(apps: object, schema_editor: Any) -> None:
@@ -37,42 +36,39 @@ def apply_migrations(apps: object, schema_editor: Any) -> None:
 
 def create_tables(conn: Any) -> None:
     if has_outbox(conn):
-        migrate(conn, schema=find_schema(conn), source=is_source(conn))
+        migrate(conn, schema=_schema(conn), source=is_source(conn))
 
 
 def require_not_a_store(conn: Any) -> None:
-    """Refuses a SQLite file that was migrated before the settings made it a source."""
-    is_sqlite_source = conn.vendor == "sqlite" and is_source(conn)
-    if is_sqlite_source and "_outbox_migrations" in conn.introspection.table_names():
+    """Refuses a file or schema that was migrated before the settings made it a source."""
+    if conn.vendor == "mysql" or not is_source(conn):
+        return
+    schema = _schema(conn)
+    if has_tenant_schemas(conn) and is_store_schema(conn, schema):
+        return
+    if run_blocking(has_table(BlockingSession(conn), "outbox_queues", schema)):
+        place = "it" if schema is None else f"its schema {schema!r}"
         raise ImproperlyConfigured(
-            f"cannot use the database {conn.alias!r} as a source: it was migrated as a store; remove the "
-            'store and source from OUTBOX["CONFIG"], or for a development database, delete the file '
-            "and run manage.py migrate"
+            f"cannot use the database {conn.alias!r} as a source: {place} was migrated as a store; remove "
+            'the store and source from OUTBOX["CONFIG"], or for development, start with an empty database'
         )
 
 
-def find_schema(conn: Any) -> str | None:
-    """Returns the schema in which the connection finds the outbox tables, or else would create them."""
+def _schema(conn: Any) -> str | None:
+    """Each tenant gets tables of its own, even if its search path has others."""
     if conn.vendor != "postgresql":
         return None
-    with conn.cursor() as cursor:
-        cursor.execute(_FIND_SCHEMA)
-        schema: str | None = cursor.fetchone()[0]
-    if schema is None:
-        raise ImproperlyConfigured(
-            f"no schema in the search_path of the database {conn.alias!r} exists; create the schema first"
-        )
-    return schema
+    return postgres.current_schema(conn) if has_tenant_schemas(conn) else postgres.find_schema(conn)
 
 
 def engine_database(alias: str) -> tuple[str | Path, str | None]:
     """Returns the database's path or URL and its schema, as a new connection finds them."""
+    if config.has_url("store") and (url := config.source_url()):
+        return config.sqlite_file(url) or url, None
     with closing(connections.create_connection(alias)) as conn:
-        if conn.vendor == "postgresql" and has_outbox(conn):
-            return _postgres_url(conn), find_schema(conn)
-        if config.has_url("store") and (url := config.source_url()):
-            return config.sqlite_file(url) or url, None
         require_not_a_store(conn)
+        if conn.vendor == "postgresql":
+            return postgres.postgres_url(conn), None if has_tenant_schemas(conn) else _schema(conn)
         return _sqlite_path(conn) if conn.vendor == "sqlite" else mysql.mysql_url(conn), None
 
 
@@ -89,8 +85,9 @@ def writers() -> dict[str, str] | None:
         if is_source(conn) and has_outbox(conn) and not is_mirror(conn):
             if not is_covered(conn):
                 unmatched.append(conn)
-            elif conn.vendor == "mysql":
-                servers.setdefault(mysql.server_settings(conn), conn)
+            elif conn.vendor != "sqlite":
+                engine = mysql if conn.vendor == "mysql" else postgres
+                servers.setdefault(engine.server_settings(conn), conn)
     urls, size = {}, 0
     # An enqueue refuses an unmatched name by itself, so the limit cuts off those.
     for conn in [*servers.values(), *unmatched]:
@@ -107,7 +104,7 @@ def _writer_url(conn: Any) -> str | None:
         return None if path is None else config.sqlite_url(path)
     try:
         with closing(conn):
-            return mysql.mysql_url(conn)
+            return mysql.mysql_url(conn) if conn.vendor == "mysql" else postgres.writer_url(conn)
     except (DatabaseError, ImproperlyConfigured) as error:
         cause = str(error).partition(";")[0]
         log.warning("cannot check that the source covers a database: database=%r cause=%r", conn.alias, cause)
@@ -121,32 +118,3 @@ def _sqlite_path(conn: Any) -> Path:
             "or run the jobs with outbox_client.testing.drain"
         )
     return path
-
-
-def _postgres_url(conn: Any) -> str:
-    """Reads an open connection, for which libpq has resolved service files, password files and defaults."""
-    conn.ensure_connection()
-    info = conn.connection.info
-    resolved = info.get_parameters() if hasattr(info, "get_parameters") else info.dsn_parameters
-    parameters = {name: resolved.get(name) for name in _PARAMETERS}
-    for name, default in _DEFAULT_FILES.items():
-        path = os.path.expanduser(f"~/.postgresql/{default}")
-        if not parameters[name] and os.path.isfile(path):
-            parameters[name] = path
-    options = [parameters["options"]]
-    if role := conn.settings_dict["OPTIONS"].get("assume_role"):
-        options.append("-c role=" + re.sub(r"([\\\s])", r"\\\1", role))
-    if "default_transaction_isolation" in (parameters["options"] or ""):
-        options.append(r"-c default_transaction_isolation=read\ committed")
-    # psycopg puts the result of its own lookup in `resolved`, but that address must not outlive a failover.
-    address = conn.settings_dict["OPTIONS"].get("hostaddr", "")
-    parameters |= {
-        "options": " ".join(filter(None, options)),
-        "host": info.host,
-        "hostaddr": "," not in address and address,
-        "port": info.port,
-        "dbname": info.dbname,
-        "user": info.user,
-        "password": info.password,
-    }
-    return "postgres:///?" + urlencode({k: v for k, v in parameters.items() if v}, quote_via=quote)

@@ -4,15 +4,18 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote, urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections, router
 
 from . import _config as config
 from . import _mysql as mysql
+from . import _postgres as postgres
 
 APP_LABEL = "outbox_client"
+
+_SCHEMES = {"mysql": ("mysql", "mariadb"), "postgresql": ("postgres",)}
 
 # The NAME of each alias before a test runner has replaced it.
 _original_names: dict[str, Any] = {}
@@ -35,21 +38,39 @@ def is_mirror(conn: Any) -> bool:
 
 def is_source(conn: Any) -> bool:
     """Whether the database's rows must be copied to a store. Otherwise it is a store itself."""
-    if conn.vendor != "sqlite":
+    if conn.vendor not in ("postgresql", "sqlite"):
         return bool(conn.vendor == "mysql")
-    return not _is_named_store(conn) if config.has_url("store") else is_covered(conn)
+    if not config.has_url("store"):
+        return is_covered(conn)
+    return not _is_named_store(conn) or (conn.vendor == "postgresql" and _is_named_source(conn))
+
+
+def has_tenant_schemas(conn: Any) -> bool:
+    return conn.vendor == "postgresql" and config.schema_pattern() is not None and is_source(conn)
+
+
+def is_store_schema(conn: Any, schema: str | None) -> bool:
+    """Whether the configured store is in this schema of the database, which a pattern then skips."""
+    return schema == config.store_schema() and _is_named_store(conn)
 
 
 def is_covered(conn: Any) -> bool:
     """Whether the source has the database's name. Only the engine can tell whether the server is the same."""
     if (url := config.source_url()) is not None:
         return _matching_name(conn, url) is not None
-    source = _default_source()
-    return source is not None and (source.alias == conn.alias or _location(source) == _location(conn))
+    if (source := _default_source()) is None:
+        return False
+    return bool(
+        source.alias == conn.alias or (source.vendor, _location(source)) == (conn.vendor, _location(conn))
+    )
 
 
 def tenant_name(conn: Any) -> str | None:
-    """Returns the `job.tenant` of the database's jobs."""
+    """Returns the `job.tenant` of the jobs that the connection enqueues."""
+    return postgres.current_schema(conn) if has_tenant_schemas(conn) else _database_tenant(conn)
+
+
+def _database_tenant(conn: Any) -> str | None:
     url = config.source_url()
     if url is None or "*" not in (pattern := _name_in(url)) or (name := _matching_name(conn, url)) is None:
         return None
@@ -64,12 +85,17 @@ def tenant_alias(tenant: str | None) -> str | None:
     """
     if tenant is None:
         return None
+    if config.schema_pattern():
+        raise LookupError(
+            f"cannot find the alias of the tenant {tenant!r}: it is a schema, because source.schema has a "
+            "pattern; select that schema instead, as with schema_context(job.tenant) in django-tenants"
+        )
     alias = _tenant_aliases.get(tenant)
-    if alias is not None and alias in connections and tenant_name(connections[alias]) == tenant:
+    if alias is not None and alias in connections and _database_tenant(connections[alias]) == tenant:
         return alias
     # A replica has its primary's name. The last alias of a name wins.
     ranked = sorted(every_database(), key=lambda conn: (is_mirror(conn), not has_outbox(conn)))
-    aliases = {name: str(conn.alias) for conn in reversed(ranked) if (name := tenant_name(conn))}
+    aliases = {name: str(conn.alias) for conn in reversed(ranked) if (name := _database_tenant(conn))}
     _tenant_aliases.update(aliases)
     if tenant not in aliases:
         raise LookupError(
@@ -84,7 +110,7 @@ def every_database() -> Iterator[Any]:
     return map(connections.create_connection, list(connections))
 
 
-def require_reader(conn: Any) -> None:
+def require_reader(conn: Any, schema: str | None) -> None:
     """Refuses an enqueue whose row would stay in its database forever."""
     refusal = f"cannot enqueue on the database {conn.alias!r}, because nothing would read it"
     if not config.has_source():
@@ -99,11 +125,12 @@ def require_reader(conn: Any) -> None:
                 f"{refusal}: {cause}; enqueue on a database that is read, or set "
                 f'OUTBOX["CONFIG"]["source"]["url"] to a URL or pattern that matches {_location(conn)}'
             )
-    elif config.store_url() and not _is_named_store(conn):
-        raise ImproperlyConfigured(
-            f"{refusal}: store.url names another store, and PostgreSQL cannot be a source; "
-            'remove the URL from OUTBOX["CONFIG"]["store"], so that this database is the store'
-        )
+        pattern = config.schema_pattern() if conn.vendor == "postgresql" else None
+        if pattern and not _matches(pattern, schema := schema or postgres.current_schema(conn)):
+            raise ImproperlyConfigured(
+                f"{refusal}: source.schema does not match the schema {schema!r}; enqueue in a tenant's "
+                'schema, or set OUTBOX["CONFIG"]["source"]["schema"] to a pattern that matches it'
+            )
 
 
 def sqlite_path(name: Any) -> Path | None:
@@ -116,52 +143,72 @@ def sqlite_path(name: Any) -> Path | None:
 
 def _default_source() -> Any:
     """Returns the database that a project with a store, but without `source.url`, reads."""
-    if config.has_url("store"):
-        for alias in [DEFAULT_DB_ALIAS, *connections]:
-            if is_source(conn := connections[alias]) and has_outbox(conn) and not is_mirror(conn):
-                return conn
-    return None
+    if not config.has_url("store"):
+        return None
+    for alias in [DEFAULT_DB_ALIAS, *connections]:
+        if is_source(conn := connections[alias]) and has_outbox(conn) and not is_mirror(conn):
+            return conn
+    # The router of django-tenants allows an app either in the public schema or in those of the tenants.
+    default = connections[DEFAULT_DB_ALIAS]
+    return default if default.vendor == "postgresql" and is_source(default) else None
 
 
 def _is_named_store(conn: Any) -> bool:
-    url = config.store_url() or ""
-    if conn.vendor == "sqlite":
-        return _matching_name(conn, url) is not None
-    # A service file or a variable can have the name instead.
-    names = {_name_in(url), _original_name(conn)}
-    return url.startswith("postgres") and (len(names) == 1 or not all(names))
+    return _names(conn, config.store_url() or "")
+
+
+def _is_named_source(conn: Any) -> bool:
+    """A PostgreSQL database can have the store in one schema, and sources in others."""
+    if (url := config.source_url()) is not None:
+        return "*" not in _name_in(url) and _names(conn, url)
+    return config.source_schema() is not None and conn.alias == DEFAULT_DB_ALIAS
+
+
+def _names(conn: Any, url: str) -> bool:
+    if _matching_name(conn, url) is None:
+        return False
+    return conn.vendor != "postgresql" or not postgres.is_elsewhere(conn, url)
 
 
 def _matching_name(conn: Any, url: str) -> str | None:
     """Returns the name of the database or its file, if the URL or pattern matches it."""
-    location, file = _location(conn), config.sqlite_file(url)
+    location, file, pattern = _location(conn), config.sqlite_file(url), _name_in(url)
     if isinstance(location, Path) and file:
         if os.path.realpath(location) == os.path.realpath(file):
             return file.name
         if os.path.realpath(location.parent) != os.path.realpath(file.parent):
             return None
         name = location.name
-    elif isinstance(location, str) and url.startswith(("mysql", "mariadb")):
+    elif isinstance(location, str) and url.startswith(_SCHEMES[conn.vendor]):
         name = location
+        # A service file or a variable can have the name instead.
+        if conn.vendor == "postgresql" and "*" not in pattern and not (name and pattern):
+            return name or pattern
     else:
         return None
-    prefix, star, suffix = _name_in(url).partition("*")
-    matches = name.startswith(prefix) and name[len(prefix) :].endswith(suffix) if star else name == prefix
-    return name if matches else None
+    return name if _matches(pattern, name) else None
+
+
+def _matches(pattern: str, name: str) -> bool:
+    prefix, star, suffix = pattern.partition("*")
+    return name.startswith(prefix) and name[len(prefix) :].endswith(suffix) if star else name == prefix
 
 
 def _name_in(url: str) -> str:
-    file = config.sqlite_file(url)
-    return file.name if file else unquote(url.partition("://")[2].partition("?")[0].partition("/")[2])
+    if file := config.sqlite_file(url):
+        return file.name
+    address, _, query = url.partition("://")[2].partition("?")
+    return parse_qs(query).get("dbname", [unquote(address.partition("/")[2])])[-1]
 
 
 def _location(conn: Any) -> str | Path | None:
-    """Returns the name of a MySQL database, or the path of a SQLite file."""
+    """Returns the name of a database on a server, or the path of a SQLite file."""
+    name = _original_name(conn)
     if conn.vendor == "sqlite":
-        return sqlite_path(_original_name(conn))
-    if conn.vendor != "mysql":
-        return None
-    return mysql.database_name(conn, _original_name(conn))
+        return sqlite_path(name)
+    if conn.vendor == "postgresql":
+        return str(name or "")
+    return mysql.database_name(conn, name) if conn.vendor == "mysql" else None
 
 
 def _original_name(conn: Any) -> Any:

@@ -6,7 +6,7 @@ from django.core.management.base import CommandError
 from django.db import DEFAULT_DB_ALIAS, connections
 
 from .. import _config as config
-from .._sources import has_outbox, is_source
+from .._sources import has_outbox, is_covered, is_source
 
 
 def add_database_argument(parser: ArgumentParser) -> None:
@@ -21,7 +21,7 @@ def add_database_argument(parser: ArgumentParser) -> None:
 def require_outbox(alias: str) -> None:
     if config.has_url("store") and config.has_url("source"):
         return
-    if not has_outbox(conn := connections[alias]):
+    if not has_outbox(conn := connections[alias]) and not (conn.vendor == "postgresql" and is_covered(conn)):
         raise CommandError(
             f"the database {alias!r} has no outbox, because it is not PostgreSQL, MySQL or SQLite, or a "
             "router does not allow outbox_client's migrations; choose another with --database"
@@ -30,4 +30,9 @@ def require_outbox(alias: str) -> None:
         raise CommandError(
             f"the jobs and events of the database {alias!r} need a store, but store.url is not set; "
             + config.ADD_STORE
+        )
+    if conn.vendor == "postgresql" and config.has_url("store") and not is_source(conn):
+        raise CommandError(
+            f"store.url names the database {alias!r} itself; remove store.url so that this database is the "
+            "store, or set source.schema and store.postgres.schema to keep both in different schemas"
         )
