@@ -368,6 +368,10 @@ def test_each_tenants_schema_has_its_own_tables_beside_the_store_of_the_same_dat
         assert orders == [("drained", True), (name, True), (f"task of {name}", False)]
     assert project.database.query("SELECT count(*) FROM tenant_b.outbox_tasks") == [(0,)]
 
+    project.database.query("CREATE SCHEMA tenant_old CREATE TABLE django_migrations ()")
+    project.database.outbox("migrate", "up", schema="tenant_old")
+    assert "'tenant_old' was migrated as a store" in project.manage("outbox_worker", "--once", code=1)
+
 
 def test_thousands_of_tenants_are_checked_with_one_alias_of_each_server(mysql_source, create_project):
     pattern = mysql_source.url.replace(mysql_source.name, "tenant_*")

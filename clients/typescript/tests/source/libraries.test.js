@@ -90,20 +90,16 @@ for (const [name, open] of libraries) {
 
   test(`${name}: calls that need a store give the way out, and abort only a PostgreSQL transaction`, async () => {
     await reset(adapt(db));
-    await transaction(async (tx) => {
-      const conn = adapt(tx);
-      const id = await job.enqueue(conn, 1);
-      for (const [call, error] of [
-        [() => getJob(conn, id), SourceError],
-        [() => cancelJob(conn, id), /^SourceError: cannot cancel the job: this database is a source.*compare its payload/],
-        [() => rescheduleJob(conn, id, { delay: 60 }), /^SourceError: cannot reschedule the job: .*enqueue a new job/],
-        [() => drain(workerWith((running) => running.ack(conn)), conn), /^SourceError: cannot ack the job: .*job\.id/],
-      ]) {
-        if (admin.isPostgres) await conn.run("SAVEPOINT refusal", []);
-        await fails(call, error);
-        if (admin.isPostgres) await conn.run("ROLLBACK TO refusal", []);
-      }
-    });
+    const id = await job.enqueue(adapt(db), 1);
+    for (const [call, error] of [
+      [(conn) => getJob(conn, id), SourceError],
+      [(conn) => cancelJob(conn, id), /^SourceError: cannot cancel the job: this database is a source.*compare its payload/],
+      [(conn) => rescheduleJob(conn, id, { delay: 60 }), /^SourceError: cannot reschedule the job: .*enqueue a new job/],
+      [(conn) => drain(workerWith((running) => running.ack(conn)), conn), /^SourceError: cannot ack the job: .*job\.id/],
+    ]) {
+      if (admin.isPostgres) await fails(() => transaction((tx) => call(adapt(tx))), error);
+      else await transaction((tx) => fails(() => call(adapt(tx)), error).then(() => enqueued(adapt(tx))));
+    }
     assert.deepEqual((await enqueued(adapt(db))).map(({ runAt }) => runAt), [null]);
   });
 

@@ -23,6 +23,7 @@ from ._sources import (
     is_mirror,
     is_source,
     is_store_schema,
+    is_tenant_schema,
     sqlite_path,
 )
 
@@ -43,11 +44,14 @@ def require_not_a_store(conn: Any) -> None:
     """Refuses a file or schema that was migrated before the settings made it a source."""
     if conn.vendor == "mysql" or not is_source(conn):
         return
-    schema = _schema(conn)
-    if has_tenant_schemas(conn) and is_store_schema(conn, schema):
-        return
-    if run_blocking(has_table(BlockingSession(conn), "outbox_queues", schema)):
-        place = "it" if schema is None else f"its schema {schema!r}"
+    own = _schema(conn)
+    stores = [own] if run_blocking(has_table(BlockingSession(conn), "outbox_queues", own)) else []
+    if has_tenant_schemas(conn):
+        # The engine would skip a tenant that still enqueues into a store of its own.
+        stores += filter(is_tenant_schema, postgres.migrated_stores(conn))
+        stores = [schema for schema in stores if not is_store_schema(conn, schema)]
+    if stores:
+        place = "it" if stores[0] is None else f"its schema {stores[0]!r}"
         raise ImproperlyConfigured(
             f"cannot use the database {conn.alias!r} as a source: {place} was migrated as a store; remove "
             'the store and source from OUTBOX["CONFIG"], or for development, start with an empty database'

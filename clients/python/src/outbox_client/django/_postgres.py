@@ -19,6 +19,10 @@ _DEFAULT_FILES = {"sslrootcert": "root.crt", "sslcert": "postgresql.crt", "sslke
 # The seconds to wait for an alias that the engine only checks.
 _CHECK_CONNECT_TIMEOUT = 3
 
+_SELECT_STORES = """SELECT nspname FROM pg_catalog.pg_namespace AS n
+    JOIN pg_catalog.pg_class AS queues ON queues.relnamespace = n.oid AND queues.relname = 'outbox_queues'
+    JOIN pg_catalog.pg_class AS log ON log.relnamespace = n.oid AND log.relname = 'django_migrations'"""
+
 
 def find_schema(conn: Any) -> str:
     """Returns the schema in which the connection finds the outbox tables, or else would create them."""
@@ -28,6 +32,13 @@ def find_schema(conn: Any) -> str:
 def current_schema(conn: Any) -> str:
     """Returns the tenant's schema. django-tenants keeps its name on the connection, which saves a query."""
     return getattr(conn, "schema_name", None) or _first_schema(conn)
+
+
+def migrated_stores(conn: Any) -> list[str]:
+    """Returns the schemas that have both a store and Django's record of migrations."""
+    with conn.cursor() as cursor:
+        cursor.execute(_SELECT_STORES)
+        return [name for (name,) in cursor.fetchall()]
 
 
 def server_settings(conn: Any) -> tuple[object, ...]:

@@ -49,6 +49,10 @@ def has_tenant_schemas(conn: Any) -> bool:
     return conn.vendor == "postgresql" and config.schema_pattern() is not None and is_source(conn)
 
 
+def is_tenant_schema(schema: str) -> bool:
+    return _matches(config.schema_pattern() or "", schema)
+
+
 def is_store_schema(conn: Any, schema: str | None) -> bool:
     """Whether the configured store is in this schema of the database, which a pattern then skips."""
     return schema == config.store_schema() and _is_named_store(conn)
@@ -125,8 +129,9 @@ def require_reader(conn: Any, schema: str | None) -> None:
                 f"{refusal}: {cause}; enqueue on a database that is read, or set "
                 f'OUTBOX["CONFIG"]["source"]["url"] to a URL or pattern that matches {_location(conn)}'
             )
-        pattern = config.schema_pattern() if conn.vendor == "postgresql" else None
-        if pattern and not _matches(pattern, schema := schema or postgres.current_schema(conn)):
+        if has_tenant_schemas(conn) and not is_tenant_schema(
+            schema := schema or postgres.current_schema(conn)
+        ):
             raise ImproperlyConfigured(
                 f"{refusal}: source.schema does not match the schema {schema!r}; enqueue in a tenant's "
                 'schema, or set OUTBOX["CONFIG"]["source"]["schema"] to a pattern that matches it'
