@@ -48,7 +48,7 @@ def require_not_a_store(conn: Any) -> None:
     stores = [own] if run_blocking(has_table(BlockingSession(conn), "outbox_queues", own)) else []
     if has_tenant_schemas(conn):
         # The engine would skip a tenant that still enqueues into a store of its own.
-        stores += filter(is_tenant_schema, postgres.migrated_stores(conn))
+        stores += [schema for schema in postgres.migrated_stores(conn) if is_tenant_schema(schema)]
         stores = [schema for schema in stores if not is_store_schema(conn, schema)]
     if stores:
         place = "it" if stores[0] is None else f"its schema {stores[0]!r}"
