@@ -168,7 +168,8 @@ async fn the_page_reads_of_a_poll_stay_flat_beside_an_old_snapshot() -> Result<(
         let churn = format!(
             "INSERT INTO public.outbox_tasks (aggregate_type, aggregate_id, held) SELECT 'outbox-job', n, n % 2 = 0 FROM generate_series(1, {rows}) AS n;
              DELETE FROM public.outbox_tasks;
-             DO $$ BEGIN FOR n IN 1..{rows} / 100 LOOP UPDATE public.outbox_reader SET holder = repeat('x', 1000); END LOOP; END $$"
+             DO $$ BEGIN FOR n IN 1..{rows} / 100 LOOP UPDATE public.outbox_reader SET holder = repeat('x', 1000); END LOOP; END $$;
+             UPDATE public.outbox_reader SET holder = NULL"
         );
         fixture.source.pool.run(fixture.source.target(), churn).await?;
         pages.push(pages_of_a_poll(&mut fixture).await?);
