@@ -23,8 +23,7 @@ enum Switchover {
     OldServerStaysWritable,
 }
 
-async fn switch_over<S: Replicated>(engine: Engine, case: Switchover) -> Result<()> {
-    let cluster = Cluster::<S>::start().await?;
+async fn switch_over<S: Replicated>(cluster: &Cluster<S>, engine: Engine, case: Switchover) -> Result<()> {
     let mut setup = cluster.setup(engine).await?;
     let relay = setup.store.relay("relay")?;
     setup.delivers("before", &relay).await?;
@@ -66,13 +65,15 @@ async fn switch_over<S: Replicated>(engine: Engine, case: Switchover) -> Result<
 }
 
 pub(super) async fn switch_over_in_each_way<S: Replicated>() -> Result<()> {
-    let run = async |engine, case| {
-        Box::pin(switch_over::<S>(engine, case)).await.with_context(|| format!("{case:?}"))
+    // Starting and stopping a server blocks this task, so it must not happen while a case runs.
+    let clusters = [Cluster::<S>::start().await?, Cluster::start().await?, Cluster::start().await?];
+    let run = async |index: usize, engine, case| {
+        Box::pin(switch_over(&clusters[index], engine, case)).await.with_context(|| format!("{case:?}"))
     };
     tokio::try_join!(
-        run(Engine::Sqlite, Switchover::EmptyTable),
-        run(Engine::Postgres, Switchover::FullTable),
-        run(Engine::Sqlite, Switchover::OldServerStaysWritable),
+        run(0, Engine::Sqlite, Switchover::EmptyTable),
+        run(1, Engine::Postgres, Switchover::FullTable),
+        run(2, Engine::Sqlite, Switchover::OldServerStaysWritable),
     )
     .map(drop)
 }

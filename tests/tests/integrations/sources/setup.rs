@@ -285,7 +285,7 @@ impl<'a> Setup<'a> {
             self.execute(&format!(
                 "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, payload)
                  WITH RECURSIVE numbers (n) AS (SELECT {first} UNION ALL SELECT n + 1 FROM numbers WHERE n < {last})
-                 SELECT '{queue}', 'Order', n % 50, CAST(CAST({payload} AS {text}) AS {column}) FROM numbers ORDER BY n"
+                 SELECT '{queue}', 'Order', n % 50, CAST(CAST({payload} AS {text}) AS {column}) FROM numbers ORDER BY numbers.n"
             ))
             .await?;
         }
