@@ -33,7 +33,7 @@ CREATE TABLE IF NOT EXISTS outbox_tasks (
     held            boolean NOT NULL DEFAULT false,
     xid             xid8 NOT NULL DEFAULT pg_current_xact_id(), -- The transaction that inserted the row or cleared its mark.
     inserted_us     bigint NOT NULL DEFAULT (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
-    seq             bigint GENERATED ALWAYS AS IDENTITY (CACHE 1),
+    seq             bigint GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME outbox_tasks_seq_seq CACHE 1),
     -- With seq alone, ON CONFLICT DO NOTHING would drop events after the sequence was set back.
     PRIMARY KEY (seq, inserted_us)
     -- Truncation takes a lock that makes inserts wait.
@@ -61,7 +61,7 @@ DECLARE statement text;
 BEGIN
     FOR statement IN SELECT DISTINCT format('REVOKE ALL ON %s FROM %I', c.oid::regclass, rolname)
         FROM pg_class AS c, aclexplode(relacl) JOIN pg_roles AS r ON r.oid = grantee
-        WHERE c.oid IN ('outbox_tasks'::regclass, 'outbox_reader'::regclass, pg_get_serial_sequence('outbox_tasks', 'seq')::regclass)
+        WHERE c.oid IN ('outbox_tasks'::regclass, 'outbox_reader'::regclass, 'outbox_tasks_seq_seq'::regclass)
             AND relname <> ALL(nullif(current_setting('outbox.existing_tables'), '')::name[]) IS NOT FALSE AND grantee <> relowner
             AND (rolname IN ('anon', 'anonymous', 'authenticated', 'web_anon') OR rolname <> 'service_role'
                 AND grantee IN (SELECT roleid FROM pg_auth_members WHERE member = to_regrole('authenticator')))
@@ -89,9 +89,9 @@ CREATE OR REPLACE FUNCTION outbox_commit_order() RETURNS trigger LANGUAGE plpgsq
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE path text;
 BEGIN
+    IF NEW.seq = pg_sequence_last_value((quote_ident(TG_TABLE_SCHEMA) || '.outbox_tasks_seq_seq')::regclass) THEN RETURN NULL; END IF;
     -- A job without a key has no order, and a restored row keeps its seq.
-    IF NEW.aggregate_type <> 'outbox-job' AND NEW.xid = pg_current_xact_id()
-        AND NEW.seq IS DISTINCT FROM pg_sequence_last_value(pg_get_serial_sequence(TG_RELID::regclass::text, 'seq')::regclass) THEN
+    IF NEW.aggregate_type <> 'outbox-job' AND NEW.xid = pg_current_xact_id() THEN
         -- The function names no schema, so it works in a renamed or cloned one.
         path := set_config('search_path', quote_ident(TG_TABLE_SCHEMA) || ', pg_temp', true);
         -- Unlike an index scan, this cannot cause a serialization failure.

@@ -9,9 +9,10 @@ use outbox_postgres::migrations_sql_after;
 use outbox_tests::sql_files::sql_files;
 use sha2::{Digest, Sha256};
 
-const MIGRATIONS: [&str; 7] = [
+const MIGRATIONS: [&str; 8] = [
     "migrations/mysql",
     "migrations/postgres",
+    "migrations/postgres-source",
     "migrations/sqlite",
     "migrations/sqlite-source",
     "crates/processed-events/migrations/mysql",

@@ -20,8 +20,9 @@ SELECT split_part(current_setting('server_version'), ' ', 1) AS version, (n.oid 
                 FROM pg_index, unnest(ARRAY['btree (seq, inserted_us)', 'btree (xid)', 'btree (((seq + 0))) WHERE held']) AS ending
                 WHERE indrelid = t.oid AND indisvalid AND pg_get_indexdef(indexrelid) LIKE '%' || ending)
             THEN 'outbox_tasks lacks a valid index: let its restore finish, or create the indexes that `outbox migrate sql --source` prints'
-        WHEN EXISTS (SELECT FROM pg_depend JOIN pg_sequence ON seqrelid = objid
-                WHERE refclassid = 'pg_class'::regclass AND refobjid = t.oid AND classid = refclassid AND seqcache > 1)
+        WHEN NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = s.oid AND refobjid = t.oid)
+            THEN 'the trigger for commit order cannot find the sequence of outbox_tasks: rename that to outbox_tasks_seq_seq'
+        WHEN (SELECT seqcache FROM pg_sequence WHERE seqrelid = s.oid) > 1
             THEN 'the sequence of outbox_tasks has a cache, which reorders events: run ALTER TABLE outbox_tasks ALTER seq SET CACHE 1'
         WHEN t.relrowsecurity AND NOT (o.rolsuper OR o.rolbypassrls) AND (t.relforcerowsecurity OR NOT pg_has_role(o.oid, t.relowner, 'USAGE'))
             THEN 'row-level security hides events from the trigger that keeps their order: give outbox_commit_order() the table''s owner, '
@@ -29,6 +30,7 @@ SELECT split_part(current_setting('server_version'), ' ', 1) AS version, (n.oid 
     END AS problem
 FROM (SELECT) AS always
     LEFT JOIN pg_namespace AS n ON nspname = {schema_name}::name
-    LEFT JOIN pg_class AS t ON relnamespace = n.oid AND relname = 'outbox_tasks'
+    LEFT JOIN pg_class AS t ON t.relnamespace = n.oid AND t.relname = 'outbox_tasks'
+    LEFT JOIN pg_class AS s ON s.relnamespace = n.oid AND s.relname = 'outbox_tasks_seq_seq'
     LEFT JOIN pg_trigger AS g ON tgrelid = t.oid AND tgname = 'outbox_commit_order'
     LEFT JOIN pg_roles AS o ON o.oid = (SELECT proowner FROM pg_proc WHERE oid = tgfoid)

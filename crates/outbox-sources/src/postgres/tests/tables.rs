@@ -20,6 +20,7 @@ async fn a_table_that_would_lose_or_reorder_events_is_refused() -> Result<()> {
             "lacks a valid index",
         ),
         ("ALTER TABLE outbox_tasks ALTER seq SET CACHE 20", "has a cache"),
+        ("ALTER SEQUENCE outbox_tasks_seq_seq RENAME TO other", "cannot find the sequence"),
         ("ALTER TABLE outbox_tasks DROP payload_bytes", "lacks the columns payload_bytes"),
         ("UPDATE outbox_reader SET version = 99, min_version = 99", "too new"),
         (&hide_from_trigger, "hides events from the trigger"),
