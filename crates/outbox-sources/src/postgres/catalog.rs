@@ -90,7 +90,7 @@ impl PostgresCatalog {
         pattern: &Pattern,
     ) -> Result<Vec<String>, SourceError> {
         let sql = format!("SET LOCAL search_path = pg_catalog, pg_temp;\n{sql}");
-        let rows = self.pool.run(Target { database, had_row_at: None }, sql).await?;
+        let rows = self.pool.run(Target { database, had_row_at: None }, &sql).await?;
         Ok(pattern.select(rows.iter().map(|row| row.text("name")).collect::<Result<_, _>>()?))
     }
 }

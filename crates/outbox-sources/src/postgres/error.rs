@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sqlx::error::DatabaseError;
 use sqlx::postgres::PgRow;
 
 use crate::row::Row;
@@ -23,7 +24,7 @@ pub(super) fn require_writable(row: &PgRow) -> Result<(), SourceError> {
 
 /// Returns the SQLSTATE, or an empty string.
 pub(super) fn code(error: &sqlx::Error) -> String {
-    error.as_database_error().and_then(|error| error.code()).unwrap_or_default().into_owned()
+    error.as_database_error().and_then(DatabaseError::code).unwrap_or_default().into_owned()
 }
 
 impl From<sqlx::Error> for SourceError {

@@ -70,25 +70,41 @@ impl Pool {
         target: Target<'_>,
         statement: &Statement<'_>,
     ) -> Result<Vec<PgRow>, SourceError> {
-        if !self.is_shared && !self.is_behind_pooler.load(Ordering::Relaxed) {
-            let mut connection = self.acquire(target).await?;
-            let (name, text) = statement.with_parameters();
-            let is_new = connection.prepared.insert(name.clone());
-            let prepare = if is_new { format!("PREPARE {name} AS {text};") } else { String::new() };
-            let sql = format!("{}{prepare} EXECUTE {name}{}", *PREAMBLE, statement.arguments());
-            match self.send(connection, sql).await? {
-                Err(error) if matches!(&*code(&error), "26000" | "42P05") => {
-                    self.is_behind_pooler.store(true, Ordering::Relaxed);
-                }
-                rows => return Ok(rows?),
+        self.request(target, |prepared| {
+            if self.is_shared || self.is_behind_pooler.load(Ordering::Relaxed) {
+                return format!("{}{}", *PREAMBLE, statement.with_values());
             }
-        }
-        self.run(target, format!("{}{}", *PREAMBLE, statement.with_values())).await
+            let (name, text) = statement.with_parameters();
+            let prepare = prepared.insert(name.clone()).then(|| format!("PREPARE {name} AS {text};"));
+            format!("{}{} EXECUTE {name}{}", *PREAMBLE, prepare.unwrap_or_default(), statement.arguments())
+        })
+        .await
     }
 
     /// Sends the text as it is. Several statements in it form one transaction.
-    pub(super) async fn run(&self, target: Target<'_>, sql: String) -> Result<Vec<PgRow>, SourceError> {
-        Ok(self.send(self.acquire(target).await?, sql).await??)
+    pub(super) async fn run(&self, target: Target<'_>, sql: &str) -> Result<Vec<PgRow>, SourceError> {
+        self.request(target, |_| sql.to_owned()).await
+    }
+
+    /// `text` gets the names of the connection's prepared statements. Only a request that has not been executed is repeated.
+    async fn request(
+        &self,
+        target: Target<'_>,
+        text: impl Fn(&mut HashSet<String>) -> String,
+    ) -> Result<Vec<PgRow>, SourceError> {
+        let started = Instant::now();
+        loop {
+            let mut connection = self.acquire(target).await?;
+            let (was_idle, sql) = (connection.opened_at < started, text(&mut connection.prepared));
+            let has_prepared = !connection.prepared.is_empty();
+            let rows = self.send(connection, sql).await?;
+            match &*rows.as_ref().err().map(code).unwrap_or_default() {
+                "26000" | "42P05" if has_prepared => self.is_behind_pooler.store(true, Ordering::Relaxed),
+                // The server's idle_session_timeout has ended the session.
+                "57P05" if was_idle => {}
+                _ => return Ok(rows?),
+            }
+        }
     }
 
     /// A new connection can cure an error, for example after a failover. The errors of one tenant do not cost the others theirs.

@@ -90,7 +90,7 @@ impl PostgresSource {
 
     /// Returns the row of `locate.sql`.
     pub(super) async fn identify(&self) -> Result<PgRow, SourceError> {
-        let mut rows = self.pool.run(self.target(), include_str!("sql/locate.sql").to_owned()).await?;
+        let mut rows = self.pool.run(self.target(), include_str!("sql/locate.sql")).await?;
         let row = rows.pop().ok_or_else(absent)?;
         require_writable(&row).map(|()| row)
     }
@@ -123,7 +123,7 @@ impl SourceDatabase for PostgresSource {
             );
             let sql =
                 [&PREAMBLE, &*lock, &*enter(&self.schema, !tables.is("has_schema")?), SCRIPT].join("\n");
-            self.pool.run(self.target(), sql).await?;
+            self.pool.run(self.target(), &sql).await?;
         } else if is_outdated {
             self.send("INSERT INTO {schema}.outbox_reader (one) VALUES (1) ON CONFLICT DO NOTHING", &[])
                 .await?;

@@ -18,7 +18,7 @@ SELECT split_part(current_setting('server_version'), ' ', 1) AS version, (n.oid 
         WHEN t.relpersistence <> 'p' THEN 'outbox_tasks is unlogged, so a crash would empty it: run ALTER TABLE outbox_tasks SET LOGGED'
         WHEN 3 > (SELECT count(DISTINCT ending)
                 FROM pg_index, unnest(ARRAY['btree (seq, inserted_us)', 'btree (xid)', 'btree (((seq + 0))) WHERE held']) AS ending
-                WHERE indrelid = t.oid AND indisvalid AND pg_get_indexdef(indexrelid) LIKE '%' || ending)
+                WHERE indrelid = t.oid AND indisvalid AND replace(pg_get_indexdef(indexrelid), '"', '') LIKE '%' || ending)
             THEN 'outbox_tasks lacks a valid index: let its restore finish, or create the indexes that `outbox migrate sql --source` prints'
         WHEN NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = s.oid AND refobjid = t.oid)
             THEN 'the trigger for commit order cannot find the sequence of outbox_tasks: rename that to outbox_tasks_seq_seq'

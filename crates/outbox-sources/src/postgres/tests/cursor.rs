@@ -171,7 +171,7 @@ async fn the_page_reads_of_a_poll_stay_flat_beside_an_old_snapshot() -> Result<(
              DO $$ BEGIN FOR n IN 1..{rows} / 100 LOOP UPDATE public.outbox_reader SET holder = repeat('x', 1000); END LOOP; END $$;
              UPDATE public.outbox_reader SET holder = NULL"
         );
-        fixture.source.pool.run(fixture.source.target(), churn).await?;
+        fixture.source.pool.run(fixture.source.target(), &churn).await?;
         pages.push(pages_of_a_poll(&mut fixture).await?);
     }
     // Each index gains a level. A single full scan would read more than 500 pages.
