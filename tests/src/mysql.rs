@@ -173,6 +173,8 @@ impl MySql {
         command.arg("--bind-address=127.0.0.1").arg(format!("--port={}", self.port));
         command.arg(format!("--socket={}", self.socket().display()));
         command.args(["--max-allowed-packet=64M", "--character-set-server=utf8mb4"]);
+        // Another case of the same test can block a client in the middle of its login.
+        command.arg(format!("--connect-timeout={}", crate::HANG_TIMEOUT.as_secs()));
         if self.flavor != Flavor::MariaDb {
             // The X Plugin would listen on a fixed port of every interface.
             command.args(["--mysqlx=OFF", "--collation-server=utf8mb4_0900_ai_ci"]);

@@ -98,7 +98,10 @@ async fn a_migration_continues_after_a_failed_tenant_and_then_fails() -> Result<
         ensure!(expected.iter().all(|text| output.contains(text)), "{output:?}");
         assert_eq!(states(&setup, 0).await?, with_state("current"));
 
-        foreign.session.execute("DROP TABLE outbox_reader; CREATE TABLE outbox_reader (other INT)").await?;
+        foreign
+            .session
+            .execute("ALTER TABLE outbox_reader RENAME TO old_reader; CREATE TABLE outbox_reader (other INT)")
+            .await?;
         assert_eq!(states(&setup, 1).await?, with_state("error"));
         Ok(())
     })
