@@ -8,6 +8,8 @@ use sqlx::postgres::PgRow;
 use crate::row::Row;
 use crate::source::SourceError;
 
+pub(super) const TOO_MANY_CONNECTIONS: &str = "53300";
+
 const USE_PRIMARY: &str = "point source.url at the primary server";
 
 pub(super) fn timed_out(what: &str, limit: Duration) -> SourceError {
@@ -51,6 +53,9 @@ impl From<sqlx::Error> for SourceError {
             ),
             ("3F000" | "42P01", _) => (Self::Source, "check source.schema, and run `outbox migrate up`"),
             ("42703", _) => (Self::Source, "restore the columns that `outbox migrate sql --source` prints"),
+            (TOO_MANY_CONNECTIONS, _) => {
+                (Self::Source, "allow each process 5 connections, or 17 with a pattern of databases")
+            }
             ("25006", _) => (Self::Source, USE_PRIMARY),
             ("55P03", _) => {
                 (Self::Source, "end the transaction that has locked outbox_tasks or outbox_reader")

@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use super::error::{code, timed_out};
+use super::error::{TOO_MANY_CONNECTIONS, code, timed_out};
 use super::statement::{PREAMBLE, Statement};
 use super::url::PostgresUrl;
 use crate::connections::{CLOSE_TIMEOUT, CONNECT_TIMEOUT, CurrentUrl, MAX_CONNECTION_AGE, STATEMENT_TIMEOUT};
@@ -149,8 +149,13 @@ impl Pool {
             options.connect = options.connect.database(database);
         }
         let driver = timeout(CONNECT_TIMEOUT, Box::pin(options.open_without_settings())).await;
+        let driver = driver.map_err(|_| timed_out("connecting", CONNECT_TIMEOUT))?;
+        // Under a limit of connections, the first tenants must not keep theirs while the others get none.
+        if driver.as_ref().is_err_and(|error| code(error) == TOO_MANY_CONNECTIONS) {
+            self.close().await;
+        }
         Ok(Connection {
-            driver: driver.map_err(|_| timed_out("connecting", CONNECT_TIMEOUT))??,
+            driver: driver?,
             database: target.database.map(str::to_owned),
             had_row_at: target.had_row_at,
             opened_at: Instant::now(),

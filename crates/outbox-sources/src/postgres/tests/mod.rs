@@ -1,6 +1,7 @@
 //! Tests a source's statements and its script on real servers.
 
 mod commit_order;
+mod connections;
 mod crashes;
 mod cursor;
 mod tables;

@@ -60,24 +60,6 @@ async fn migrating_locks_the_table_only_to_add_the_trigger() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_settings_of_a_role_do_not_affect_a_read() -> Result<()> {
-    let mut fixture = Fixture::new().await?;
-    let settings =
-        ["quote_all_identifiers=on", "default_transaction_isolation=serializable", "bytea_output=escape"];
-    let options = settings.map(|setting| format!("-c%20{setting}")).join("%20");
-    let mut source = open(&format!("{}?options={options}&application_name=idle", fixture.url), "public");
-    if fixture.db.server_version_num() >= Some(140_000) {
-        source.pool.run(source.target(), "SET idle_session_timeout = 1").await?;
-        let has_ended = "NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'idle')";
-        postgres::until_true(&mut fixture.db, has_ended).await?;
-    }
-    fixture.run("INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload_bytes) VALUES ('Order', 'a', '\\x00ff')").await?;
-    let body = source.unmarked(1).await?.unwrap().rows.remove(0).body.unwrap();
-    assert_eq!(body.payload.unwrap()[..], [0, 255]);
-    Ok(())
-}
-
-#[tokio::test]
 async fn any_name_of_a_schema_stays_a_name() -> Result<()> {
     let url = postgres::shared().create_database().await?;
     for schema in ["a\"; DROP SCHEMA public; --", "$1 {limit} {schema} {head}", "it's \\ $$ Ü"] {
