@@ -129,13 +129,23 @@ def require_reader(conn: Any, schema: str | None) -> None:
                 f"{refusal}: {cause}; enqueue on a database that is read, or set "
                 f'OUTBOX["CONFIG"]["source"]["url"] to a URL or pattern that matches {_location(conn)}'
             )
-        if has_tenant_schemas(conn) and not is_tenant_schema(
-            schema := schema or postgres.current_schema(conn)
-        ):
-            raise ImproperlyConfigured(
-                f"{refusal}: source.schema does not match the schema {schema!r}; enqueue in a tenant's "
-                'schema, or set OUTBOX["CONFIG"]["source"]["schema"] to a pattern that matches it'
-            )
+        if has_tenant_schemas(conn):
+            _require_tenant(conn, schema, refusal)
+
+
+def _require_tenant(conn: Any, schema: str | None, refusal: str) -> None:
+    name = schema or postgres.current_schema(conn)
+    if not is_tenant_schema(name):
+        raise ImproperlyConfigured(
+            f"{refusal}: source.schema does not match the schema {name!r}; enqueue in a tenant's schema, "
+            'or set OUTBOX["CONFIG"]["source"]["schema"] to a pattern that matches it'
+        )
+    # The router of django-tenants decides by the current schema.
+    if schema is None and not has_outbox(conn) and not is_store_schema(conn, name):
+        raise ImproperlyConfigured(
+            f"{refusal}: a router keeps the outbox out of the schema {name!r}; select a tenant first, "
+            "as with schema_context(NAME) in django-tenants"
+        )
 
 
 def sqlite_path(name: Any) -> Path | None:
