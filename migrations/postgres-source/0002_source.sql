@@ -34,13 +34,13 @@ CREATE TABLE IF NOT EXISTS outbox_tasks (
     xid             xid8 NOT NULL DEFAULT pg_current_xact_id(), -- The transaction that inserted the row or cleared its mark.
     inserted_us     bigint NOT NULL DEFAULT (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
     seq             bigint GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME outbox_tasks_seq_seq CACHE 1),
-    -- With seq alone, ON CONFLICT DO NOTHING would drop events after the sequence was set back.
-    PRIMARY KEY (seq, inserted_us)
+    PRIMARY KEY (seq, inserted_us) -- With seq alone, ON CONFLICT DO NOTHING would drop events after the sequence was set back.
     -- Truncation takes a lock that makes inserts wait.
 ) WITH (vacuum_truncate = false, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
-CREATE INDEX IF NOT EXISTS outbox_new ON outbox_tasks (xid);
--- Adding 0 keeps the planner from searching the primary key for marks.
-CREATE INDEX IF NOT EXISTS outbox_marked ON outbox_tasks ((seq + 0)) WHERE held;
+DO $$ BEGIN -- IF NOT EXISTS would make inserts wait too. Adding 0 keeps the planner from searching the primary key for marks.
+    IF to_regclass(format('%I.outbox_new', current_schema)) IS NULL THEN CREATE INDEX outbox_new ON outbox_tasks (xid); END IF;
+    IF to_regclass(format('%I.outbox_marked', current_schema)) IS NULL THEN CREATE INDEX outbox_marked ON outbox_tasks ((seq + 0)) WHERE held; END IF;
+END $$;
 
 -- Internal. It has one row, of which producers read only id_offset.
 CREATE TABLE IF NOT EXISTS outbox_reader (

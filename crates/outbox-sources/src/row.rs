@@ -30,9 +30,13 @@ pub(crate) trait Row: Sized {
         Ok(self.bytes(column)?.map(<[u8]>::to_vec))
     }
 
+    fn optional_text(&self, column: &str) -> Result<Option<String>, SourceError> {
+        Ok(self.bytes(column)?.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
+    }
+
     /// Returns an empty string for NULL.
     fn text(&self, column: &str) -> Result<String, SourceError> {
-        Ok(String::from_utf8_lossy(self.bytes(column)?.unwrap_or_default()).into_owned())
+        Ok(self.optional_text(column)?.unwrap_or_default())
     }
 
     fn integer(&self, column: &str) -> Result<i64, SourceError> {
@@ -67,7 +71,7 @@ pub(crate) trait Row: Sized {
             require_current(&self.schema_state()?)?;
             Ok::<_, SourceError>(ReaderRow {
                 token,
-                holder: self.bytes("holder")?.map(|holder| String::from_utf8_lossy(holder).into_owned()),
+                holder: self.optional_text("holder")?,
                 lease_until: self.integer("lease_until")?,
                 is_leased: self.integer("is_leased")? == 1,
             })

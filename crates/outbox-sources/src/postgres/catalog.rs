@@ -75,6 +75,7 @@ impl PostgresCatalog {
             is_crowded: Arc::clone(&self.is_crowded),
             checked_at: None,
             has_replay_position: false,
+            sequence: String::new(),
             epoch: None,
             cursor: None,
             mark: None,

@@ -10,7 +10,8 @@ use crate::source::SourceError;
 
 pub(super) const TOO_MANY_CONNECTIONS: &str = "53300";
 
-const USE_PRIMARY: &str = "point source.url at the primary server";
+const USE_PRIMARY: &str =
+    "point source.url at the primary server, and turn default_transaction_read_only off";
 
 pub(super) fn timed_out(what: &str, limit: Duration) -> SourceError {
     format!("{what} timed out after {} seconds", limit.as_secs()).into()

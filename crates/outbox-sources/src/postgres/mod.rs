@@ -50,6 +50,8 @@ struct PostgresSource {
     /// When the tables were checked, if every statement since then has succeeded.
     checked_at: Option<Instant>,
     has_replay_position: bool,
+    /// The name of the table's sequence as a literal, which is NULL if the relay may not read it.
+    sequence: String,
     /// See `head.sql`.
     epoch: Option<String>,
     cursor: Option<Cursor>,
@@ -78,7 +80,9 @@ impl PostgresSource {
             return Ok(checked_at);
         }
         self.cursor = None;
-        self.has_replay_position = self.usable_tables().await?.is("has_replay_position")?;
+        let tables = self.usable_tables().await?;
+        self.has_replay_position = tables.is("has_replay_position")?;
+        self.sequence = text_literal(tables.readable_sequence()?.as_deref());
         Ok(Instant::now())
     }
 
@@ -160,10 +164,9 @@ impl Source for PostgresSource {
         previous: Option<&str>,
         duration: Duration,
     ) -> Result<bool, SourceError> {
-        let previous = previous.map_or_else(|| "NULL".to_owned(), text_literal);
         let values: Values<'_> = &[
             ("holder", &text_literal(holder)),
-            ("previous", &previous),
+            ("previous", &text_literal(previous)),
             ("seconds", &duration.as_secs()),
             ("known_version", &VERSION),
         ];
@@ -177,9 +180,14 @@ impl Source for PostgresSource {
     }
 
     async fn unmarked(&mut self, limit: usize) -> Result<Option<UnmarkedRows>, SourceError> {
-        let location = literal(self.location.as_ref());
-        let values: Values<'_> =
-            &[("location", &location), ("limit", &limit), ("max_bytes", &MAX_INLINE_BYTES)];
+        self.checked_at = Some(self.check_tables().await?);
+        let (location, sequence) = (literal(self.location.as_ref()), self.sequence.clone());
+        let values: Values<'_> = &[
+            ("location", &location),
+            ("sequence", &sequence),
+            ("limit", &limit),
+            ("max_bytes", &MAX_INLINE_BYTES),
+        ];
         let page = self.read(include_str!("sql/unmarked.sql"), values).await?;
         if page[0].bytes("seq")?.is_none() {
             return Ok(None);

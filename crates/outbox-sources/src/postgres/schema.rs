@@ -20,6 +20,9 @@ const WITHOUT_TRIGGER: &str = "outbox_tasks has no enabled trigger outbox_commit
                                transaction locks the aggregate before it inserts one. Run `outbox migrate up` as the table's owner, or \
                                enable the trigger.";
 
+const UNREADABLE_SEQUENCE: &str = "The relay may not read the sequence, so new events can overtake waiting ones after a move with logical \
+                                   replication. Run GRANT SELECT ON outbox_tasks_seq_seq TO your_role.";
+
 const SHARED_TABLE: &str = "A tenant whose schema lacks the tables writes to public.outbox_tasks if that is in its search path, and \
                             its events then belong to the tenant public. Create the tables together with each schema.";
 
@@ -38,19 +41,23 @@ impl Tables {
         Ok(self.0.integer(column)? > 0)
     }
 
+    pub(super) fn readable_sequence(&self) -> Result<Option<String>, SourceError> {
+        self.0.optional_text("readable_sequence")
+    }
+
     fn has_tasks(&self) -> Result<bool, SourceError> {
         Ok(self.0.bytes("columns")?.is_some())
     }
 
     fn require_no_problem(&self) -> Result<(), SourceError> {
-        self.0.bytes("problem")?.map_or(Ok(()), |_| Err(self.0.text("problem")?.into()))
+        self.0.optional_text("problem")?.map_or(Ok(()), |problem| Err(problem.into()))
     }
 }
 
 impl PostgresSource {
     /// Fails if the schema is a store, or its `outbox_tasks` has another purpose.
     async fn tables(&self) -> Result<Tables, SourceError> {
-        let name = text_literal(&self.schema);
+        let name = text_literal(&*self.schema);
         let mut rows = self.send(include_str!("sql/tables.sql"), &[("schema_name", &name)]).await?;
         let tables = Tables(rows.pop().ok_or_else(absent)?);
         if tables.is("is_store")? {
@@ -105,12 +112,12 @@ impl SourceDatabase for PostgresSource {
     /// It finds the table to which an application with this URL writes.
     async fn locate(&mut self) -> Result<Location, SourceError> {
         let row = self.identify().await?;
-        row.bytes("schema")?.ok_or_else(absent)?;
-        let (server, database, schema) = (row.text("server")?, row.text("database")?, row.text("schema")?);
+        let (server, database, schema) =
+            (row.text("server")?, row.text("database")?, row.optional_text("schema")?.ok_or_else(absent)?);
         Ok(Location::Schema { server, database, schema, is_store: row.integer("is_store")? > 0 })
     }
 
-    /// The script makes inserts wait, so it runs only if it has something to create.
+    /// Only the tables' owner may run the script, so it runs only if it has something to create.
     async fn migrate(&mut self) -> Result<Vec<i64>, SourceError> {
         let tables = self.tables().await?;
         let is_outdated = needs_migration(&self.state(&tables).await?, tables.has_tasks()?)?;
@@ -119,7 +126,7 @@ impl SourceDatabase for PostgresSource {
             // The script takes this lock too, but only after the schema has been created.
             let lock = format!(
                 "SELECT pg_advisory_xact_lock(hashtext('outbox source ' || {}));",
-                text_literal(&self.schema)
+                text_literal(&*self.schema)
             );
             let sql =
                 [&PREAMBLE, &*lock, &*enter(&self.schema, !tables.is("has_schema")?), SCRIPT].join("\n");
@@ -148,6 +155,7 @@ impl SourceDatabase for PostgresSource {
         }
         let notes = [
             (!tables.is("keeps_order")?).then_some(("order of the source", WITHOUT_TRIGGER)),
+            tables.readable_sequence()?.is_none().then_some(("sequence of the source", UNREADABLE_SEQUENCE)),
             (self.pool.is_shared && self.schema == "public").then_some(("tables in public", SHARED_TABLE)),
         ];
         Ok(Inspection {

@@ -58,8 +58,8 @@ pub(super) fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-pub(super) fn text_literal(text: &str) -> String {
-    format!("convert_from(decode('{}', 'hex'), 'UTF8')", hex::encode(text))
+pub(super) fn text_literal<'t>(text: impl Into<Option<&'t str>>) -> String {
+    format!("convert_from(decode({}, 'hex'), 'UTF8')", literal(text.into().map(hex::encode)))
 }
 
 /// Quotes a value that cannot contain a quote. Without quotes, a cast would bind more tightly than a number's sign.

@@ -1,3 +1,3 @@
 -- Besides USAGE on the schema, the relay and the application need these privileges:
 -- GRANT SELECT, UPDATE (held, xid), DELETE ON outbox_tasks TO relay; GRANT SELECT, INSERT, UPDATE ON outbox_reader TO relay;
--- GRANT INSERT ON outbox_tasks TO app; GRANT SELECT (id_offset) ON outbox_reader TO app;
+-- GRANT SELECT ON outbox_tasks_seq_seq TO relay; GRANT INSERT ON outbox_tasks TO app; GRANT SELECT (id_offset) ON outbox_reader TO app;

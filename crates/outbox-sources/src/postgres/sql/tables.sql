@@ -5,6 +5,7 @@ SELECT split_part(current_setting('server_version'), ' ', 1) AS version, (n.oid 
     (SELECT string_agg(attname, ',') FROM pg_attribute WHERE attrelid = t.oid AND attnum > 0) AS columns,
     coalesce(g.tgenabled IN ('O', 'A'), false)::int AS keeps_order,
     coalesce(g.oid IS NULL AND pg_has_role(t.relowner, 'USAGE'), false)::int AS can_add_trigger,
+    CASE WHEN has_table_privilege(s.oid, 'SELECT') THEN s.oid::regclass::text END AS readable_sequence,
     -- Aurora rejects the function.
     (to_regproc('aurora_version') IS NULL AND has_function_privilege('pg_last_wal_replay_lsn()', 'EXECUTE'))::int AS has_replay_position,
     CASE

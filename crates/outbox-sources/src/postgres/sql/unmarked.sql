@@ -10,7 +10,13 @@ SELECT head.*, seq, inserted_us, id, priority, max_retries, NULL AS delay_second
     CASE WHEN octet_length(payload) <= {max_bytes}::int THEN payload END AS payload,
     CASE WHEN octet_length(payload_bytes) <= {max_bytes}::int THEN encode(payload_bytes, 'hex') END AS hex_payload
 FROM (
-    SELECT head.*, reader.*, (date_part('epoch', now()) * 1000000)::bigint AS now_us
+    SELECT head.*, reader.*, (date_part('epoch', now()) * 1000000)::bigint AS now_us,
+        -- Logical replication leaves the sequence behind. Older rows above its value then come first.
+        coalesce((SELECT seq FROM (
+                SELECT seq, inserted_us FROM {schema}.outbox_tasks
+                WHERE NOT held AND seq > (SELECT pg_sequence_last_value({sequence}::text::regclass)) ORDER BY seq LIMIT 1) AS above
+            WHERE inserted_us < (SELECT inserted_us FROM {schema}.outbox_tasks WHERE NOT held AND seq = first_unmarked LIMIT 1)),
+            first_unmarked) AS first_seq
     -- The lock writes WAL, so the commit flushes every commit that this read has seen. It blocks no lease, and leaves no row version.
     FROM ({head}) AS head LEFT JOIN LATERAL (
         SELECT ctid AS location, token, id_offset FROM {schema}.outbox_reader WHERE {reader_row} AND first_unmarked IS NOT NULL
@@ -19,4 +25,4 @@ FROM (
 LEFT JOIN LATERAL (
     SELECT seq, inserted_us, id, idempotency_key, queue, aggregate_type, aggregate_id, event_type, content_type, destination, priority,
         max_retries, available_at, headers::text, payload::text, payload_bytes
-    FROM {schema}.outbox_tasks WHERE NOT held AND seq >= first_unmarked ORDER BY seq, inserted_us LIMIT {limit}::bigint) AS page ON true
+    FROM {schema}.outbox_tasks WHERE NOT held AND seq >= first_seq ORDER BY seq, inserted_us LIMIT {limit}::bigint) AS page ON true

@@ -35,6 +35,24 @@ async fn an_event_that_its_transaction_has_changed_keeps_its_place() -> Result<(
 }
 
 #[tokio::test]
+async fn older_rows_come_first_if_the_sequence_is_behind_them() -> Result<()> {
+    let mut fixture = Fixture::new().await?;
+    // Logical replication leaves the sequence at its start. A restore can load rows on both sides of it.
+    for (last_seq, later) in [(1, "c"), (1000, "")] {
+        for sql in ["SELECT setval('outbox_tasks_seq_seq', 999)", &insert("a"), &insert("b")] {
+            fixture.run(sql).await?;
+        }
+        fixture.run(&format!("SELECT setval('outbox_tasks_seq_seq', {last_seq})")).await?;
+        if !later.is_empty() {
+            fixture.run(&insert(later)).await?;
+        }
+        let batches = [take(&mut fixture.source).await?, take(&mut fixture.source).await?];
+        assert_eq!(batches.concat().concat(), format!("ab{later}"));
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_locks_of_the_relay_delay_no_insert_and_no_lease() -> Result<()> {
     let mut fixture = Fixture::new().await?;
     fixture.run(&insert("a")).await?;

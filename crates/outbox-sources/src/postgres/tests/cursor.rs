@@ -164,14 +164,16 @@ async fn the_page_reads_of_a_poll_stay_flat_beside_an_old_snapshot() -> Result<(
     let mut old = fixture.connect().await?;
     run(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await?;
     let mut pages = Vec::new();
-    for rows in [2000, 200_000] {
+    for rows in [2000, 100_000] {
         let churn = format!(
             "INSERT INTO public.outbox_tasks (aggregate_type, aggregate_id, held) SELECT 'outbox-job', n, n % 2 = 0 FROM generate_series(1, {rows}) AS n;
              DELETE FROM public.outbox_tasks;
-             DO $$ BEGIN FOR n IN 1..{rows} / 100 LOOP UPDATE public.outbox_reader SET holder = repeat('x', 1000); END LOOP; END $$;
+             DO $$ BEGIN FOR n IN 1..{rows} / 50 LOOP UPDATE public.outbox_reader SET holder = repeat('x', 1000); END LOOP; END $$;
              UPDATE public.outbox_reader SET holder = NULL"
         );
-        fixture.source.pool.run(fixture.source.target(), &churn).await?;
+        let mut writer = PgConnection::connect(&format!("{}?application_name=outbox", fixture.url)).await?;
+        run(&mut writer, &churn).await?;
+        writer.close().await?;
         pages.push(pages_of_a_poll(&mut fixture).await?);
     }
     // Each index gains a level. A single full scan would read more than 500 pages.

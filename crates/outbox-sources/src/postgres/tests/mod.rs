@@ -63,6 +63,7 @@ fn insert(key: &str) -> String {
 
 /// A periodic full scan would hide a fault of the cursor.
 fn without_full_scan(source: &mut PostgresSource) -> &mut PostgresSource {
+    source.checked_at = source.checked_at.map(|_| Instant::now());
     if let Some(cursor) = &mut source.cursor {
         cursor.full_scan_due = Instant::now() + Duration::from_hours(1);
     }

@@ -52,6 +52,7 @@ async fn migrating_locks_the_table_only_to_add_the_trigger() -> Result<()> {
     fixture.run("DELETE FROM outbox_reader").await?;
     fixture.run(&format!("BEGIN; {}", insert("a"))).await?;
     assert_eq!([fixture.source.migrate().await?, fixture.source.migrate().await?], [vec![2], vec![]]);
+    run(&mut fixture.connect().await?, &format!("SET lock_timeout = 1; {SCRIPT}")).await?;
     fixture.run("COMMIT; DROP TRIGGER outbox_commit_order ON outbox_tasks").await?;
     assert_eq!(fixture.source.try_privileges().await?.notes[0].0, "order of the source");
     assert_eq!(fixture.source.migrate().await?, [2]);
