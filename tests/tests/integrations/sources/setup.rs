@@ -202,6 +202,7 @@ impl<'a> Setup<'a> {
         let grants = format!(
             "DO $$ BEGIN EXECUTE format('GRANT USAGE ON SCHEMA %I TO {user}', current_schema); END $$;
              GRANT SELECT, UPDATE (held, xid), DELETE ON outbox_tasks TO {user};
+             GRANT SELECT ON outbox_tasks_seq_seq TO {user};
              GRANT SELECT, INSERT, UPDATE ON outbox_reader TO {user};"
         );
         if self.kind.is_postgres() { grants } else { String::new() }
