@@ -304,7 +304,8 @@ test("each library can take SQLite's write lock first, as the README describes",
 test("migrate finds the tables as the other functions do, and needs no count", { skip: !isPostgres }, async (t) => {
   const { conn, query, close } = await connect(url);
   t.after(close);
-  const uncounted = { dialect: "postgres", run: async (sql) => void (await query(sql)), query };
+  const rowsOf = async (sql, values) => (await conn.query(sql, values)).rows;
+  const uncounted = { dialect: "postgres", run: async (sql, values) => void (await rowsOf(sql, values)), query: rowsOf };
   const migrated = async (path) => {
     await query(`SET LOCAL search_path = ${path}`);
     await migrate(uncounted);
