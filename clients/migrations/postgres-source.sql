@@ -8,7 +8,7 @@ begin
   select tasks.oid, pg_has_role(tasks.relowner, 'usage') into v_tasks, v_may_add_trigger
   from pg_catalog.pg_class tasks join pg_catalog.pg_class reader using (relnamespace) join pg_catalog.pg_namespace n on n.oid = relnamespace
   where nspname = {schema_literal} and tasks.relname = 'outbox_tasks' and reader.relname = 'outbox_reader';
-  -- The script locks the table against inserts, even if it changes nothing.
+  -- Only the tables' owner may run the script, even if it changes nothing.
   if found and (not v_may_add_trigger or exists (select from pg_catalog.pg_trigger where tgrelid = v_tasks and tgname = 'outbox_commit_order')) then
     if not exists (select from {schema}.outbox_reader) then
       insert into {schema}.outbox_reader (one) values (1);

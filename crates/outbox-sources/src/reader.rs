@@ -262,18 +262,23 @@ impl<'s> Reader<'s> {
             MIN_SWEEP_INTERVAL.max(delay * IDLE_SWEEP_FACTOR).max(after_slow_sweep);
     }
 
-    /// Waits for up to `interval`. That gives the latest batch time to finish, so that most rows are deleted without being marked.
+    /// Gives the latest batch time to finish, so that most rows are deleted without being marked. A full one gets `interval` again
+    /// whenever half of it has finished.
     async fn wait(&mut self, turn: Turn, interval: Duration) {
         match turn {
             Turn::Empty | Turn::CaughtUp | Turn::Standby(_) => sleep(interval).await,
             Turn::Backlog => {
-                let deadline = Instant::now() + interval;
+                let (mut deadline, mut before) = (Instant::now(), usize::MAX);
                 // If all slots are taken, the wait for the next one gives the batch its time.
                 while let Some(slot) = self.scheduler.spare_slot()
-                    && self.protocol.shrink_batch().await
-                    && Instant::now() < deadline
+                    && let remaining @ 1.. = self.protocol.shrink_batch().await
                 {
                     drop(slot);
+                    if std::mem::replace(&mut before, remaining) > remaining {
+                        deadline = Instant::now() + interval;
+                    } else if Instant::now() >= deadline {
+                        break;
+                    }
                     sleep(BATCH_CHECK_INTERVAL).await;
                 }
             }

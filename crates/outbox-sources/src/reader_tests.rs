@@ -56,6 +56,23 @@ async fn drains_without_polling(rows: usize, payload_bytes: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_batch_is_marked_only_when_it_stops_shrinking() {
+    let (world, store) = store_with_backlog(MAX_ROWS + 1);
+    let mut reader = reader(&store);
+    let deliver = async {
+        for finished in [600, 300] {
+            sleep(POLL_INTERVAL * 3 / 4).await;
+            world.lock().stores[0].unfinished.drain(..finished);
+        }
+        sleep(POLL_INTERVAL * 5 / 4).await;
+    };
+    tokio::select! {
+        () = deliver => assert_eq!(world.lock().table("").held.len(), 100),
+        never = reader.run() => match never {},
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_drain_copies_and_sweeps_more_rows_than_a_page() {
     let (world, store) = store_with_backlog(2 * MAX_ROWS + 1);
     let mut reader = reader(&store);

@@ -25,21 +25,21 @@ impl Protocol<'_> {
         self.set_held(session, &waiting, true).await
     }
 
-    /// Deletes the finished rows of the latest batch ahead of its hand-over, while the others are being delivered. Returns whether
-    /// any row remains. After an error it returns `false`, so that the next turn follows and reports it.
-    pub(crate) async fn shrink_batch(&mut self) -> bool {
-        let Some(mut session) = self.session.take() else { return false };
+    /// Deletes the finished rows of the latest batch ahead of its hand-over, while the others are being delivered. Returns how
+    /// many rows remain. After an error it returns 0, so that the next turn follows and reports it.
+    pub(crate) async fn shrink_batch(&mut self) -> usize {
+        let Some(mut session) = self.session.take() else { return 0 };
         let shrink = async {
             // Checking one row is cheap. Events finish roughly in order, so each delete then covers about half of the rest.
             let middle = session.batch.get(session.batch.len() / 2).copied();
             if self.progress(middle.as_slice()).await? != [Waiting] {
                 self.delete_finished(&mut session).await?;
             }
-            Ok::<_, Interruption>(!session.batch.is_empty())
+            Ok::<_, Interruption>(session.batch.len())
         };
-        let Ok(has_rows) = shrink.await else { return false };
+        let Ok(remaining) = shrink.await else { return 0 };
         self.session = Some(session);
-        has_rows
+        remaining
     }
 
     /// Leaves only the waiting rows in the session's batch.

@@ -112,7 +112,7 @@ impl<'a> Setup<'a> {
                 setup.set_url(url);
             }
             Kind::MySqlDatabases | Kind::Files | Kind::PostgresDatabases => {
-                setup.set_url(setup.url_of(&pattern))
+                setup.set_url(setup.url_of(&pattern));
             }
             Kind::PostgresSchemas => {
                 setup.set_url(url);

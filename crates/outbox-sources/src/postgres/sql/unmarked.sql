@@ -1,9 +1,8 @@
 -- Returns the first unmarked rows of all queues. It omits large bodies, so that the size of the result is bounded.
 SELECT head.*, seq, inserted_us, id, priority, max_retries, NULL AS delay_seconds,
     -- A text that is cut here is still too long to be valid.
-    left(idempotency_key, 1025) AS idempotency_key, left(queue, 1025) AS queue, left(aggregate_type, 1025) AS aggregate_type,
-    left(aggregate_id, 1025) AS aggregate_id, left(event_type, 1025) AS event_type, left(content_type, 1025) AS content_type,
-    left(destination, 1025) AS destination,
+    idempotency_key::varchar(1025), queue::varchar(1025), aggregate_type::varchar(1025), aggregate_id::varchar(1025),
+    event_type::varchar(1025), content_type::varchar(1025), destination::varchar(1025),
     CASE WHEN available_at IS NOT NULL THEN least(greatest(date_part('epoch', available_at) * 1000, 0), 9e18)::bigint END AS available_at,
     octet_length(headers) AS header_bytes, greatest(octet_length(payload), octet_length(payload_bytes)) AS payload_bytes,
     CASE WHEN octet_length(headers) <= {max_bytes}::int THEN headers END AS headers,
