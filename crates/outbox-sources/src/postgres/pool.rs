@@ -17,6 +17,9 @@ use super::url::PostgresUrl;
 use crate::connections::{CLOSE_TIMEOUT, CONNECT_TIMEOUT, CurrentUrl, MAX_CONNECTION_AGE, STATEMENT_TIMEOUT};
 use crate::source::SourceError;
 
+/// Limits the server's memory for a connection that many busy tenants share.
+const MAX_PREPARED: usize = 256;
+
 pub(super) struct Pool {
     pub(super) url: Arc<CurrentUrl<PostgresUrl>>,
     /// Whether tenants share each connection, which is so for a pattern of schemas.
@@ -70,62 +73,58 @@ impl Pool {
         target: Target<'_>,
         statement: &Statement<'_>,
     ) -> Result<Vec<PgRow>, SourceError> {
+        let is_busy = target.had_row_at.is_some_and(|at| at.elapsed() < MAX_CONNECTION_AGE);
         self.request(target, |prepared| {
-            if self.is_shared || self.is_behind_pooler.load(Ordering::Relaxed) {
-                return format!("{}{}", *PREAMBLE, statement.with_values());
+            if (is_busy || !self.is_shared) && !self.is_behind_pooler.load(Ordering::Relaxed) {
+                let (name, text) = statement.with_parameters();
+                if prepared.len() < MAX_PREPARED || prepared.contains(&name) {
+                    let prepare = prepared.insert(name.clone()).then(|| format!("PREPARE {name} AS {text};"));
+                    let (prepare, arguments) = (prepare.unwrap_or_default(), statement.arguments());
+                    return (format!("{}{prepare} EXECUTE {name}{arguments}", *PREAMBLE), true);
+                }
             }
-            let (name, text) = statement.with_parameters();
-            let prepare = prepared.insert(name.clone()).then(|| format!("PREPARE {name} AS {text};"));
-            format!("{}{} EXECUTE {name}{}", *PREAMBLE, prepare.unwrap_or_default(), statement.arguments())
+            (format!("{}{}", *PREAMBLE, statement.with_values()), false)
         })
         .await
     }
 
     /// Sends the text as it is. Several statements in it form one transaction.
     pub(super) async fn run(&self, target: Target<'_>, sql: &str) -> Result<Vec<PgRow>, SourceError> {
-        self.request(target, |_| sql.to_owned()).await
+        self.request(target, |_| (sql.to_owned(), false)).await
     }
 
-    /// `text` gets the names of the connection's prepared statements. Only a request that has not been executed is repeated.
+    /// `text` gets the names of the connection's prepared statements, and returns the request and whether it uses one. Only a request
+    /// that has not been executed is repeated.
     async fn request(
         &self,
         target: Target<'_>,
-        text: impl Fn(&mut HashSet<String>) -> String,
+        text: impl Fn(&mut HashSet<String>) -> (String, bool),
     ) -> Result<Vec<PgRow>, SourceError> {
         let started = Instant::now();
         loop {
             let mut connection = self.acquire(target).await?;
-            let (was_idle, sql) = (connection.opened_at < started, text(&mut connection.prepared));
-            let has_prepared = !connection.prepared.is_empty();
-            let rows = self.send(connection, sql).await?;
-            match &*rows.as_ref().err().map(code).unwrap_or_default() {
-                "26000" | "42P05" if has_prepared => self.is_behind_pooler.store(true, Ordering::Relaxed),
+            let (was_idle, (sql, is_prepared)) =
+                (connection.opened_at < started, text(&mut connection.prepared));
+            let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(&mut connection.driver);
+            let rows = timeout(STATEMENT_TIMEOUT, rows)
+                .await
+                .map_err(|_| timed_out("a statement", STATEMENT_TIMEOUT))?;
+            let code = rows.as_ref().err().map(code).unwrap_or_default();
+            // A new connection can cure an error, for example after a failover. A broken tenant must not cost the others theirs.
+            let is_tenants_error =
+                self.is_shared && matches!(&*code, "3F000" | "42P01" | "42501" | "42703" | "55P03");
+            if (rows.is_ok() || is_tenants_error && !is_prepared) && connection.permit.is_some() {
+                self.idle.lock().push_back(connection);
+            } else {
+                Box::pin(connection.close()).await;
+            }
+            match &*code {
+                "26000" | "42P05" if is_prepared => self.is_behind_pooler.store(true, Ordering::Relaxed),
                 // The server's idle_session_timeout has ended the session.
                 "57P05" if was_idle => {}
                 _ => return Ok(rows?),
             }
         }
-    }
-
-    /// A new connection can cure an error, for example after a failover. The errors of one tenant do not cost the others theirs.
-    async fn send(
-        &self,
-        mut connection: Connection,
-        sql: String,
-    ) -> Result<sqlx::Result<Vec<PgRow>>, SourceError> {
-        let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(&mut connection.driver);
-        let rows = timeout(STATEMENT_TIMEOUT, rows)
-            .await
-            .map_err(|_| timed_out("a statement", STATEMENT_TIMEOUT))?;
-        let is_reusable = rows.as_ref().err().is_none_or(|error| {
-            self.is_shared && matches!(&*code(error), "3F000" | "42P01" | "42501" | "42703" | "55P03")
-        });
-        if is_reusable && connection.permit.is_some() {
-            self.idle.lock().push_back(connection);
-        } else {
-            Box::pin(connection.close()).await;
-        }
-        Ok(rows)
     }
 
     async fn acquire(&self, target: Target<'_>) -> Result<Connection, SourceError> {

@@ -19,6 +19,23 @@ async fn the_settings_of_a_role_do_not_affect_a_read() -> Result<()> {
 }
 
 #[tokio::test]
+async fn only_the_statements_of_a_busy_schema_are_prepared() -> Result<()> {
+    let mut fixture = Fixture::new().await?;
+    let settings = Settings { url: &fixture.url, schema: Some("*"), ..Settings::default() };
+    let mut tenant = PostgresCatalog::new(settings).unwrap().postgres_source("public");
+    for (sql, expected) in [(String::new(), 0), (insert("a"), 1)] {
+        fixture.run(&sql).await?;
+        tenant.look().await?;
+        tenant.look().await?;
+        assert_eq!(
+            tenant.pool.run(tenant.target(), "SELECT FROM pg_prepared_statements").await?.len(),
+            expected
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_tenant_gets_its_turn_under_a_limit_of_connections() -> Result<()> {
     let ([mut first, second], role) =
         ([Fixture::new().await?, Fixture::new().await?], format!("relay_{:x}", rand::random::<u64>()));
