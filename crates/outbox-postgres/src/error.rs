@@ -177,8 +177,7 @@ const TLS_HINTS: [(&[&str], &str); 6] = [
 ];
 
 /// Returns the suggested fix for a TLS error, if there is one.
-#[must_use]
-pub fn tls_hint(error: &str) -> Option<&'static str> {
+pub(crate) fn tls_hint(error: &str) -> Option<&'static str> {
     TLS_HINTS
         .iter()
         .find(|(fragments, _)| fragments.iter().any(|fragment| error.contains(fragment)))

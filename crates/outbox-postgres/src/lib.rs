@@ -26,6 +26,8 @@ mod routing;
 mod schedules;
 mod settle;
 mod shared;
+#[doc(hidden)]
+pub mod source_login;
 mod sources;
 mod sql;
 mod stats;
@@ -36,6 +38,6 @@ mod wire;
 pub use config::{Config, Pooler, WakeUp};
 pub use connection::options::PostgresOptions;
 pub use connection::password::PasswordCache;
-pub use error::{store_error, tls_hint};
+pub use error::store_error;
 pub use migrations::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 pub use store::PostgresStore;

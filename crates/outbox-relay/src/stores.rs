@@ -2,14 +2,21 @@
 
 use std::sync::Arc;
 
-use outbox_postgres::PasswordCache;
+use outbox_postgres::{PasswordCache, source_login};
 use outbox_sinks::internal::SecretCommand;
 use outbox_sinks::secret::SecretUrl;
+use outbox_sources::{PostgresLogin, Settings};
 use outbox_store::Database;
 use serde::{Deserialize, Serialize};
 
 /// The supported forms of `store.url`, for error messages.
 pub(crate) const URLS: &str = "sqlite://PATH or postgres://USER@HOST/DATABASE";
+
+/// Returns the default settings of a source, which logs in to PostgreSQL as a store does.
+pub(crate) fn source_settings() -> Settings<'static> {
+    let login = PostgresLogin { parse: source_login::parse, connect: source_login::connect };
+    Settings { postgres_login: Some(login), ..Settings::default() }
+}
 
 /// The `[store]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]

@@ -17,7 +17,7 @@ pub(crate) const MAX_CONNECTION_AGE: Duration = Duration::from_secs(30);
 
 pub(crate) trait SourceUrl: Sized {
     /// The error quotes no part of the URL that could be a password.
-    fn parse(text: &str) -> Result<Self, String>;
+    fn parse_again(&self, text: &str) -> Result<Self, String>;
 
     fn is_pattern(&self) -> bool;
 }
@@ -43,7 +43,7 @@ impl<U: SourceUrl> CurrentUrl<U> {
         if self.has_connected.swap(true, Ordering::Relaxed)
             && let Some(Ok(url)) = self.read_again.as_ref().map(|read| read())
         {
-            let url = U::parse(&url).map_err(|error| format!("source.url_file: {error}"))?;
+            let url = self.get().parse_again(&url).map_err(|error| format!("source.url_file: {error}"))?;
             if url.is_pattern() != self.get().is_pattern() {
                 return Err("source.url_file has gained or lost its *: restart this process".to_owned());
             }

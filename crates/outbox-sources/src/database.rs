@@ -23,6 +23,7 @@ pub struct Settings<'s> {
     /// Only PostgreSQL has these two.
     pub schema: Option<&'s str>,
     pub discovery_database: Option<&'s str>,
+    pub postgres_login: Option<crate::PostgresLogin>,
     /// The store is never a source.
     pub store_url: &'s str,
     pub store_schema: &'s str,

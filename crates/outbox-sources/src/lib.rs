@@ -36,6 +36,7 @@ pub use database::{
     Catalog, Inspection, Location, Settings, SourceDatabase, UrlReader, for_each_source, inspect,
     is_mysql_url, is_postgres_url, is_sqlite_url,
 };
+pub use postgres::PostgresLogin;
 pub use presence::{OtherStore, Presence};
 pub use readers::Readers;
 pub use source::{Source, SourceError};

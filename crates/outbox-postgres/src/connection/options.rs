@@ -54,7 +54,11 @@ impl PostgresOptions {
     /// Returns [`StoreError::Unfit`] if the URL is invalid.
     pub fn from_url_with_remarks(url: &str) -> Result<(Self, Vec<String>), StoreError> {
         let (connect, remarks) = super::url::read(url).map_err(|error| StoreError::Unfit(error.0))?;
-        let options = Self {
+        Ok((Self::with_defaults(connect), remarks))
+    }
+
+    pub(crate) fn with_defaults(connect: PgConnectOptions) -> Self {
+        Self {
             connect,
             schema: "public".to_owned(),
             relay: format!("outbox-{}", std::process::id()),
@@ -63,8 +67,7 @@ impl PostgresOptions {
             behind_pooler: false,
             wake_up: true,
             safety_scan: Duration::from_secs(60),
-        };
-        Ok((options, remarks))
+        }
     }
 
     /// Returns options that sqlx can convert to a URL without panicking.

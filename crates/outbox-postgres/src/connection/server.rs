@@ -194,24 +194,15 @@ impl PostgresOptions {
             .map_err(|_| timed_out("connecting"))?
     }
 
-    /// Opens a connection for a source, which sets its parameters in each transaction and has its own advice.
-    ///
-    /// # Errors
-    /// Returns the driver's error, or one that names an unusable certificate file.
-    pub async fn open_without_settings(self) -> Result<PgConnection, sqlx::Error> {
-        let options = Self { behind_pooler: true, ..self };
-        options
-            .try_connect(Duration::ZERO)
-            .await
-            .map_err(|refused| sqlx::Error::Configuration(refused.into()))?
-    }
-
     async fn log_in(&self, statement_timeout: Duration) -> Result<PgConnection, StoreError> {
         self.try_connect(statement_timeout).await?.map_err(connect_error)
     }
 
     /// The outer error is that of a certificate file.
-    async fn try_connect(&self, statement_timeout: Duration) -> Result<sqlx::Result<PgConnection>, Refused> {
+    pub(crate) async fn try_connect(
+        &self,
+        statement_timeout: Duration,
+    ) -> Result<sqlx::Result<PgConnection>, Refused> {
         let connected = self.session(statement_timeout).connect().await;
         if connected.as_ref().is_err_and(may_be_certificate_file_error) {
             self.check_certificates()?;

@@ -13,7 +13,7 @@ use outbox_sqlite::file_of_url;
 
 use super::format::SourceOptions;
 use super::secrets;
-use crate::stores::StoreOptions;
+use crate::stores::{StoreOptions, source_settings};
 
 /// With a longer interval, a healthy source would be reported as stalled.
 const POLL_INTERVALS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(10);
@@ -85,6 +85,7 @@ impl ResolvedSource {
         outbox_sources::open(Settings {
             url: self.url.expose(),
             read_again,
+            postgres_login: source_settings().postgres_login,
             schema: self.schema.as_deref(),
             discovery_database: self.discovery_database.as_deref(),
             store_url: self.store_url.expose(),
@@ -130,7 +131,7 @@ impl ResolvedSource {
             outbox_sources::open(Settings {
                 url: url.expose(),
                 store_url: self.store_url.expose(),
-                ..Settings::default()
+                ..source_settings()
             })
             .map_err(|error| format!("cannot compare the database {label:?} with source.url: {error}"))
         };

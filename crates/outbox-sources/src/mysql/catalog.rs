@@ -11,7 +11,7 @@ use super::connection::{ErrorKind, fill};
 use super::pool::Pool;
 use super::url::MySqlUrl;
 use super::{MySqlSource, schema};
-use crate::connections::{CurrentUrl, SourceUrl};
+use crate::connections::CurrentUrl;
 use crate::database::{Catalog, Location, SourceDatabase, UrlReader};
 use crate::names::Pattern;
 use crate::row::Row;

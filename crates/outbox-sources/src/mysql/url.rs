@@ -45,7 +45,17 @@ pub(super) struct MySqlUrl {
 }
 
 impl SourceUrl for MySqlUrl {
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse_again(&self, text: &str) -> Result<Self, String> {
+        Self::parse(text)
+    }
+
+    fn is_pattern(&self) -> bool {
+        self.pattern.is_some()
+    }
+}
+
+impl MySqlUrl {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         // A URL with a socket needs no host.
         let url = Url::parse(text).or_else(|_| Url::parse(&text.replacen("@/", "@localhost/", 1)));
         let url =
@@ -83,12 +93,6 @@ impl SourceUrl for MySqlUrl {
         })
     }
 
-    fn is_pattern(&self) -> bool {
-        self.pattern.is_some()
-    }
-}
-
-impl MySqlUrl {
     /// Reads the certificates, and returns the driver's options.
     pub(super) fn options(&self) -> Result<MySqlConnectOptions, String> {
         let mut options = MySqlConnectOptions::new()

@@ -34,7 +34,8 @@ pub(crate) struct PostgresCatalog {
 
 impl PostgresCatalog {
     pub(crate) fn new(settings: Settings<'_>) -> Result<Self, String> {
-        let url = PostgresUrl::parse(settings.url)?;
+        let login = settings.postgres_login.ok_or("this program cannot read PostgreSQL")?;
+        let url = PostgresUrl::parse(login, settings.url)?;
         let schema = settings.schema.unwrap_or("public");
         if !(1..=MAX_NAME_BYTES).contains(&schema.len()) || schema.contains(char::is_control) {
             return Err(format!("source.schema is invalid: write a name of 1 to {MAX_NAME_BYTES} bytes"));
@@ -45,7 +46,7 @@ impl PostgresCatalog {
         }
         let store = Some(settings.store_url)
             .filter(|url| is_postgres_url(url))
-            .and_then(|url| PostgresUrl::parse(url).ok());
+            .and_then(|url| PostgresUrl::parse(login, url).ok());
         if schema == settings.store_schema && store.as_ref().is_some_and(|store| store.is_same_database(&url))
         {
             return Err("this is also the store's database and schema: remove [source] to use it as the store, or set store.url to \

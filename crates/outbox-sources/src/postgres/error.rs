@@ -40,27 +40,24 @@ impl From<sqlx::Error> for SourceError {
             }
             other => other.to_string(),
         };
-        let (kind, hint): (fn(String) -> Self, _) = match (&*code(&error), outbox_postgres::tls_hint(&text)) {
-            (_, Some(hint)) => (Self::Source, hint),
-            ("3D000", _) => (Self::Absent, "check the database's name in source.url"),
-            ("28000" | "28P01", _) => (Self::Denied, "check the user and the password in source.url"),
-            ("42501", _) if text.contains("row-level security") => (
+        let (kind, hint): (fn(String) -> Self, _) = match &*code(&error) {
+            "3D000" => (Self::Absent, "check the database's name in source.url"),
+            "28000" | "28P01" => (Self::Denied, "check the user and the password in source.url"),
+            "42501" if text.contains("row-level security") => (
                 Self::Denied,
                 "disable row-level security on that table, or let the relay's role own it or have BYPASSRLS",
             ),
-            ("42501", _) => (
+            "42501" => (
                 Self::Denied,
                 "grant the privileges that `outbox migrate sql --source` lists, or let the schema's owner run that script",
             ),
-            ("3F000" | "42P01", _) => (Self::Source, "check source.schema, and run `outbox migrate up`"),
-            ("42703", _) => (Self::Source, "restore the columns that `outbox migrate sql --source` prints"),
-            (TOO_MANY_CONNECTIONS, _) => {
+            "3F000" | "42P01" => (Self::Source, "check source.schema, and run `outbox migrate up`"),
+            "42703" => (Self::Source, "restore the columns that `outbox migrate sql --source` prints"),
+            TOO_MANY_CONNECTIONS => {
                 (Self::Source, "allow each process 5 connections, or 17 with a pattern of databases")
             }
-            ("25006", _) => (Self::Source, USE_PRIMARY),
-            ("55P03", _) => {
-                (Self::Source, "end the transaction that has locked outbox_tasks or outbox_reader")
-            }
+            "25006" => (Self::Source, USE_PRIMARY),
+            "55P03" => (Self::Source, "end the transaction that has locked outbox_tasks or outbox_reader"),
             _ => return Self::Source(text),
         };
         kind(format!("{text}; {hint}"))

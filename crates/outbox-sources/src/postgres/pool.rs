@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use sqlx::postgres::PgRow;
+use sqlx::postgres::{PgConnectOptions, PgRow};
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -143,11 +143,9 @@ impl Pool {
             Some(replaced) => Box::pin(replaced.close()).await,
             None => permit,
         };
-        let mut options = self.url.for_new_connection()?.options.clone();
-        if let Some(database) = target.database {
-            options.connect = options.connect.database(database);
-        }
-        let driver = timeout(CONNECT_TIMEOUT, Box::pin(options.open_without_settings())).await;
+        let url = self.url.for_new_connection()?;
+        let options = target.database.into_iter().fold(url.options.clone(), PgConnectOptions::database);
+        let driver = timeout(CONNECT_TIMEOUT, (url.login.connect)(options)).await;
         let driver = driver.map_err(|_| timed_out("connecting", CONNECT_TIMEOUT))?;
         // Under a limit of connections, the first tenants must not keep theirs while the others get none.
         if driver.as_ref().is_err_and(|error| code(error) == TOO_MANY_CONNECTIONS) {

@@ -1,27 +1,33 @@
 //! Parses a source's URL by the store's rules.
 
-use outbox_postgres::{Config, PostgresOptions};
-use outbox_store::Database;
+use futures_util::future::BoxFuture;
+use sqlx::PgConnection;
+use sqlx::postgres::PgConnectOptions;
 
 use crate::connections::SourceUrl;
 use crate::names::Pattern;
 
+type OptionsAndWarnings = (PgConnectOptions, Vec<String>);
+
+/// The store's functions that parse a URL and log in. The relay passes them, because a dependency on that crate would keep this
+/// one from being packaged.
+#[derive(Clone, Copy)]
+pub struct PostgresLogin {
+    pub parse: fn(&str) -> Result<OptionsAndWarnings, String>,
+    pub connect: fn(PgConnectOptions) -> BoxFuture<'static, sqlx::Result<PgConnection>>,
+}
+
 pub(super) struct PostgresUrl {
-    pub(super) options: PostgresOptions,
+    pub(super) login: PostgresLogin,
+    pub(super) options: PgConnectOptions,
     pub(super) database: String,
     pub(super) pattern: Option<Pattern>,
     pub(super) warnings: Vec<String>,
 }
 
 impl SourceUrl for PostgresUrl {
-    fn parse(text: &str) -> Result<Self, String> {
-        let url = Config::default().normalize_url(text);
-        let (options, remarks) = url
-            .and_then(|url| PostgresOptions::from_url_with_remarks(&url))
-            .map_err(|error| error.to_string())?;
-        let database = options.connect.get_database().unwrap_or(options.connect.get_username()).to_owned();
-        let warnings = remarks.iter().map(|remark| remark.replace("store.postgres.", "source.")).collect();
-        Ok(Self { options, pattern: Pattern::parse(&database)?, database, warnings })
+    fn parse_again(&self, text: &str) -> Result<Self, String> {
+        Self::parse(self.login, text)
     }
 
     fn is_pattern(&self) -> bool {
@@ -30,8 +36,14 @@ impl SourceUrl for PostgresUrl {
 }
 
 impl PostgresUrl {
+    pub(super) fn parse(login: PostgresLogin, text: &str) -> Result<Self, String> {
+        let (options, warnings) = (login.parse)(text)?;
+        let database = options.get_database().unwrap_or(options.get_username()).to_owned();
+        Ok(Self { login, options, pattern: Pattern::parse(&database)?, database, warnings })
+    }
+
     pub(super) fn is_same_database(&self, other: &Self) -> bool {
-        let (one, two) = (&self.options.connect, &other.options.connect);
+        let (one, two) = (&self.options, &other.options);
         (one.get_host(), one.get_socket(), one.get_port(), &self.database)
             == (two.get_host(), two.get_socket(), two.get_port(), &other.database)
     }

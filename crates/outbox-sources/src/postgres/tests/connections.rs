@@ -21,7 +21,7 @@ async fn the_settings_of_a_role_do_not_affect_a_read() -> Result<()> {
 #[tokio::test]
 async fn only_the_statements_of_a_busy_schema_are_prepared() -> Result<()> {
     let mut fixture = Fixture::new().await?;
-    let settings = Settings { url: &fixture.url, schema: Some("*"), ..Settings::default() };
+    let settings = Settings { url: &fixture.url, schema: Some("*"), ..defaults() };
     let mut tenant = PostgresCatalog::new(settings).unwrap().postgres_source("public");
     for (sql, expected) in [(String::new(), 0), (insert("a"), 1)] {
         fixture.run(&sql).await?;
@@ -41,7 +41,7 @@ async fn a_tenant_gets_its_turn_under_a_limit_of_connections() -> Result<()> {
         ([Fixture::new().await?, Fixture::new().await?], format!("relay_{:x}", rand::random::<u64>()));
     first.run(&format!("CREATE ROLE {role} LOGIN CONNECTION LIMIT 1")).await?;
     let url = postgres::shared().url("*").replace("postgres@", &format!("{role}@"));
-    let catalog = PostgresCatalog::new(Settings { url: &url, ..Settings::default() }).unwrap();
+    let catalog = PostgresCatalog::new(Settings { url: &url, ..defaults() }).unwrap();
     let tenant = |url: &str| catalog.postgres_source(url.rsplit('/').next().unwrap());
     tenant(&first.url).identify().await?;
     assert!(tenant(&second.url).identify().await.unwrap_err().to_string().contains("allow each process"));

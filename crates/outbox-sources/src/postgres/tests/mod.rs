@@ -9,12 +9,13 @@ mod tables;
 use std::time::Duration;
 
 use anyhow::Result;
+use outbox_postgres::source_login;
 use outbox_store::sources::RowKey;
 use outbox_tests::postgres::{self, Postgres};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio::time::Instant;
 
-use super::{PostgresCatalog, PostgresSource};
+use super::{PostgresCatalog, PostgresLogin, PostgresSource};
 use crate::{Settings, Source, SourceDatabase};
 
 /// A migrated database, with an administrator's connection.
@@ -45,10 +46,13 @@ impl Fixture {
     }
 }
 
+fn defaults() -> Settings<'static> {
+    let login = PostgresLogin { parse: source_login::parse, connect: source_login::connect };
+    Settings { postgres_login: Some(login), ..Settings::default() }
+}
+
 fn open(url: &str, schema: &str) -> PostgresSource {
-    PostgresCatalog::new(Settings { url, schema: Some(schema), ..Settings::default() })
-        .unwrap()
-        .postgres_source("")
+    PostgresCatalog::new(Settings { url, schema: Some(schema), ..defaults() }).unwrap().postgres_source("")
 }
 
 async fn run(connection: &mut PgConnection, sql: &str) -> Result<()> {

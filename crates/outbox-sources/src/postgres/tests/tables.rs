@@ -74,8 +74,7 @@ async fn any_name_of_a_schema_stays_a_name() -> Result<()> {
 #[tokio::test]
 async fn a_pattern_of_schemas_skips_public_until_it_has_the_table() -> Result<()> {
     let url = postgres::shared().create_database().await?;
-    let catalog =
-        PostgresCatalog::new(Settings { url: &url, schema: Some("*"), ..Settings::default() }).unwrap();
+    let catalog = PostgresCatalog::new(Settings { url: &url, schema: Some("*"), ..defaults() }).unwrap();
     run(&mut PgConnection::connect(&url).await?, "CREATE SCHEMA acme; CREATE TEMPORARY TABLE t ()").await?;
     assert_eq!(catalog.names().await?, ["acme"]);
     open(&url, "public").migrate().await?;
@@ -100,13 +99,8 @@ async fn a_writer_is_included_only_if_its_table_is_read() -> Result<()> {
         (&url, "public", &url, true),
     ] {
         let pattern = if schema == "public" { "*" } else { "tenant_*" };
-        let settings = Settings {
-            url: &url,
-            schema: Some(pattern),
-            store_url,
-            store_schema: "public",
-            ..Settings::default()
-        };
+        let settings =
+            Settings { url: &url, schema: Some(pattern), store_url, store_schema: "public", ..defaults() };
         let location =
             open(&format!("{writer}?options=-c%20search_path%3D{schema}"), "public").locate().await?;
         assert_eq!(
@@ -120,7 +114,6 @@ async fn a_writer_is_included_only_if_its_table_is_read() -> Result<()> {
 
 #[test]
 fn the_printed_script_stays_short_enough_to_review() {
-    let catalog =
-        PostgresCatalog::new(Settings { url: "postgres://relay@db/shop", ..Settings::default() }).unwrap();
+    let catalog = PostgresCatalog::new(Settings { url: "postgres://relay@db/shop", ..defaults() }).unwrap();
     assert!(catalog.migrations_sql().lines().count() <= 120);
 }

@@ -17,7 +17,7 @@ use percent_encoding::percent_decode_str;
 use crate::cli::shared::failure::Failure;
 use crate::cli::shared::out;
 use crate::config::ConfigError;
-use crate::stores::{StoreOptions, URLS};
+use crate::stores::{StoreOptions, URLS, source_settings};
 use crate::text;
 use template::SinkTemplate;
 
@@ -80,7 +80,7 @@ pub(crate) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
             schema,
             store_url: store.url.expose(),
             store_schema: "public",
-            ..Settings::default()
+            ..source_settings()
         };
         outbox_sources::open(settings).map(|catalog| catalog.warnings()).map_err(|error| error.to_string())
     });
@@ -119,8 +119,7 @@ pub(crate) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
 /// MySQL and a pattern cannot be the store.
 fn is_source(url: &str) -> bool {
     let is_pattern = || {
-        outbox_sources::open(Settings { url, ..Settings::default() })
-            .is_ok_and(|catalog| catalog.is_pattern())
+        outbox_sources::open(Settings { url, ..source_settings() }).is_ok_and(|catalog| catalog.is_pattern())
     };
     is_mysql_url(url) || is_sqlite_url(url) && url.contains('*') || is_pattern()
 }
