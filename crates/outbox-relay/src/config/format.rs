@@ -23,7 +23,7 @@ use crate::stores::StoreOptions;
 pub(crate) struct FileConfig {
     /// The database connection settings.
     pub(crate) store: StoreOptions,
-    /// The application's MySQL or SQLite databases, whose events are copied into the store.
+    /// The application's databases, whose events are copied into the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<SourceOptions>,
     /// The queues that this relay serves, by name.
