@@ -1,7 +1,5 @@
 //! The databases that a source's URL names, and the operations on them that `outbox migrate` and `outbox check` need.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use outbox_store::SchemaState;
@@ -10,39 +8,6 @@ use crate::names;
 use crate::protocol::lease::require_same_name;
 use crate::schema::not_migrated;
 use crate::source::{Source, SourceError};
-
-/// Reads a source's URL from its file again.
-pub type UrlReader = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
-
-/// What names a source's databases.
-#[derive(Default)]
-pub struct Settings<'s> {
-    pub url: &'s str,
-    /// Gives each new connection to a server its URL.
-    pub read_again: Option<UrlReader>,
-    /// Only PostgreSQL has these two.
-    pub schema: Option<&'s str>,
-    pub discovery_database: Option<&'s str>,
-    pub postgres_login: Option<crate::PostgresLogin>,
-    /// The store is never a source.
-    pub store_url: &'s str,
-    pub store_schema: &'s str,
-}
-
-pub fn is_postgres_url(url: &str) -> bool {
-    matches!(url.split_once(':'), Some(("postgres" | "postgresql", _)))
-}
-
-/// Returns whether the URL's scheme is that of MySQL or MariaDB.
-pub fn is_mysql_url(url: &str) -> bool {
-    url.split_once("://").is_some_and(|(scheme, _)| {
-        ["mysql", "mariadb"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
-    })
-}
-
-pub fn is_sqlite_url(url: &str) -> bool {
-    url.starts_with("sqlite:")
-}
 
 /// The databases that a URL names: either a single source, or the *tenants* that match a pattern.
 #[async_trait]

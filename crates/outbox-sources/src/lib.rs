@@ -24,6 +24,7 @@ mod readers;
 mod row;
 mod scheduler;
 mod schema;
+mod settings;
 pub mod source;
 mod sql;
 mod sqlite;
@@ -32,13 +33,10 @@ mod test_support;
 mod used_tenant;
 pub mod writers;
 
-pub use database::{
-    Catalog, Inspection, Location, Settings, SourceDatabase, UrlReader, for_each_source, inspect,
-    is_mysql_url, is_postgres_url, is_sqlite_url,
-};
-pub use postgres::PostgresLogin;
+pub use database::{Catalog, Inspection, Location, SourceDatabase, for_each_source, inspect};
 pub use presence::{OtherStore, Presence};
 pub use readers::Readers;
+pub use settings::{PostgresLogin, Settings, UrlReader, is_mysql_url, is_postgres_url, is_sqlite_url};
 pub use source::{Source, SourceError};
 pub use used_tenant::has_been_read;
 

@@ -145,8 +145,8 @@ impl ResolvedSource {
         Err(format!(
             "the database {first:?}{others} has the table outbox_tasks, but the source {} does not include it, so its events and \
              jobs would never be read. Set source.url to that database, or to a pattern that matches it on its server. On \
-             PostgreSQL, source.schema must match too. If the \
-             application does not enqueue there and that table is empty, drop it and outbox_reader",
+             PostgreSQL, source.schema must match too. If the application does not enqueue there and that table is empty, drop \
+             it and outbox_reader",
             self.url
         ))
     }

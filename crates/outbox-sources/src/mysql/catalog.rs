@@ -12,9 +12,10 @@ use super::pool::Pool;
 use super::url::MySqlUrl;
 use super::{MySqlSource, schema};
 use crate::connections::CurrentUrl;
-use crate::database::{Catalog, Location, SourceDatabase, UrlReader};
+use crate::database::{Catalog, Location, SourceDatabase};
 use crate::names::Pattern;
 use crate::row::Row;
+use crate::settings::UrlReader;
 use crate::source::SourceError;
 
 const MAX_CONNECTIONS: usize = 4;

@@ -9,9 +9,10 @@ use super::pool::{Pool, Target};
 use super::url::PostgresUrl;
 use super::{PostgresSource, schema};
 use crate::connections::{CurrentUrl, SourceUrl};
-use crate::database::{Catalog, Location, Settings, SourceDatabase, is_postgres_url};
+use crate::database::{Catalog, Location, SourceDatabase};
 use crate::names::Pattern;
 use crate::row::Row;
+use crate::settings::{Settings, is_postgres_url};
 use crate::source::SourceError;
 
 const MAX_CONNECTIONS: usize = 4;

@@ -28,7 +28,6 @@ use self::cursor::Cursor;
 use self::error::require_writable;
 use self::pool::{Pool, Target};
 use self::statement::{Statement, key_arrays, literal, text_literal};
-pub use self::url::PostgresLogin;
 use crate::row::{MAX_INLINE_BYTES, Row, unmarked_rows};
 use crate::schema::{VERSION, not_migrated};
 use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};

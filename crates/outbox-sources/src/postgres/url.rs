@@ -1,21 +1,10 @@
 //! Parses a source's URL by the store's rules.
 
-use futures_util::future::BoxFuture;
-use sqlx::PgConnection;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::connections::SourceUrl;
 use crate::names::Pattern;
-
-type OptionsAndWarnings = (PgConnectOptions, Vec<String>);
-
-/// The store's functions that parse a URL and log in. The relay passes them, because a dependency on that crate would keep this
-/// one from being packaged.
-#[derive(Clone, Copy)]
-pub struct PostgresLogin {
-    pub parse: fn(&str) -> Result<OptionsAndWarnings, String>,
-    pub connect: fn(PgConnectOptions) -> BoxFuture<'static, sqlx::Result<PgConnection>>,
-}
+use crate::settings::PostgresLogin;
 
 pub(super) struct PostgresUrl {
     pub(super) login: PostgresLogin,

@@ -15,8 +15,8 @@ use outbox_tests::postgres::{self, Postgres};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio::time::Instant;
 
-use super::{PostgresCatalog, PostgresLogin, PostgresSource};
-use crate::{Settings, Source, SourceDatabase};
+use super::{PostgresCatalog, PostgresSource};
+use crate::{PostgresLogin, Settings, Source, SourceDatabase};
 
 /// A migrated database, with an administrator's connection.
 struct Fixture {
