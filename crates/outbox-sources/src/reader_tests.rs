@@ -172,7 +172,7 @@ async fn a_source_that_was_read_under_another_name_is_left_unchanged() {
     let holder = Some("relay#1/tenant_acme".to_owned());
     world.lock().table("").holder.clone_from(&holder);
     let error = reader(&store).copy_backlog().await.unwrap_err().to_string();
-    assert!(error.contains("last read as the tenant tenant_acme"), "{error}");
+    assert!(error.contains("last read in a pattern, as tenant_acme"), "{error}");
     assert_eq!(world.lock().table("").holder, holder);
     world.lock().table("").holder = None;
     reader(&store).copy_backlog().await.unwrap();

@@ -1,9 +1,10 @@
-//! Decides which process reads a source. The holder of the lease is written as `PROCESS#RANDOM/NAME`, where `NAME` is the source's.
+//! Decides which process reads a source. The holder of the lease is written as `PROCESS#RANDOM:CHECKSUM/NAME`, where `NAME` is the source's.
 
 use std::time::Duration;
 
 use outbox_store::StoreError;
 use outbox_store::sources::{Batch, SourceState, SourceStore};
+use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -18,7 +19,7 @@ const WAITING: &str =
     "the source and this store do not match; waiting in case the last reader still uses another store";
 
 /// Keeps the holder within its column, even with the longest name of a tenant.
-const MAX_PROCESS_NAME_BYTES: usize = 180;
+const MAX_PROCESS_NAME_BYTES: usize = 170;
 
 /// Returns the start of a holder, which differs between processes of the same name.
 pub(crate) fn unique_process(name: &str) -> String {
@@ -36,28 +37,40 @@ pub(crate) fn process_name(holder: &str) -> &str {
 }
 
 pub(crate) fn holder(process: &str, name: &str) -> String {
-    format!("{process}/{name}")
+    format!("{process}:{}/{name}", checksum(name))
 }
 
-/// Returns the holder's process, and the source's name if the holder has one.
-fn split(holder: &str) -> (&str, Option<&str>) {
-    match holder.rsplit_once('/') {
-        // A process's name can have a slash too.
-        Some((process, name)) if !name.contains('#') => (process, Some(name)),
-        _ => (holder, None),
-    }
+/// People clone a schema by replacing its name throughout a dump. That renames the holder too, but leaves this as it was.
+fn checksum(name: &str) -> String {
+    let digest = Sha256::digest(name);
+    format!("{:08x}", u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]))
+}
+
+/// Returns the holder's process, and the checksum and the source's name if the holder has them.
+fn split(holder: &str) -> (&str, Option<&str>, Option<&str>) {
+    // A process's name can have these separators too.
+    let take_last = |text, separator| match str::rsplit_once(text, separator) {
+        Some((start, last)) if !last.contains('#') => (start, Some(last)),
+        _ => (text, None),
+    };
+    let (start, name) = take_last(holder, '/');
+    let (process, checksum) = take_last(start, ':');
+    (process, checksum, name)
 }
 
 /// Fails if the source was last read under another name. The name is a part of each event's id, so consumers could not deduplicate.
 pub(crate) fn require_same_name(name: &str, reader: &ReaderRow) -> Result<(), SourceError> {
     const ACCEPT: &str = "run `UPDATE outbox_reader SET holder = NULL`";
     const RENAME: &str = "let any rows from before that change finish under the old name";
-    let last_name = reader.holder.as_deref().and_then(|holder| split(holder).1);
-    let Some(last_name) = last_name.filter(|last_name| *last_name != name) else { return Ok(()) };
-    let last_name = if last_name.is_empty() { "a single source" } else { last_name };
+    let last_name = match reader.holder.as_deref().map(split) {
+        Some((_, _, Some(""))) if !name.is_empty() => "a single source",
+        Some((_, _, Some(last_name))) if last_name != name => last_name,
+        Some((_, Some(last_checksum), _)) if last_checksum != checksum(name) => "another tenant",
+        _ => return Ok(()),
+    };
     Err(SourceError::Source(if name.is_empty() {
         format!(
-            "the database was last read as the tenant {last_name}, so its events would get other ids. Put the * back into \
+            "the database was last read in a pattern, as {last_name}, so its events would get other ids. Put the * back into \
              source.url. If you have removed it on purpose, {RENAME}, and then {ACCEPT}."
         )
     } else {
@@ -203,13 +216,13 @@ mod tests {
 
     #[test]
     fn a_holder_keeps_its_name_whatever_the_process_is_called() {
-        for process in ["relay", "pod/a#1/b", "", &"ü".repeat(200)] {
+        for process in ["relay", "pod/a#1/b:2", "", &"ü".repeat(200)] {
             let (name, process) = (shortened(process), unique_process(process));
             assert_eq!([process_name(&process), process_name(&holder(&process, "acme"))], [name; 2]);
-            assert_eq!(split(&process), (&*process, None));
+            assert_eq!(split(&process), (&*process, None, None));
             for name in ["", &"t".repeat(63)] {
                 let holder = holder(&process, name);
-                assert_eq!(split(&holder), (&*process, Some(name)));
+                assert_eq!(split(&holder), (&*process, Some(&*checksum(name)), Some(name)));
                 assert!(holder.len() <= 255);
             }
         }

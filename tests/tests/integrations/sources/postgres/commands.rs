@@ -156,3 +156,15 @@ async fn a_pattern_skips_a_store_that_it_matches() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schema_that_is_cloned_by_renaming_it_in_a_dump_is_recognised_as_a_copy() -> Result<()> {
+    let mut setup = Setup::of(Kind::PostgresSchemas, Engine::Sqlite, "").await?;
+    setup.succeeds(&["pause", "default"]).await?;
+    setup.insert(&[]).await?;
+    setup.succeeds(RUN_ONCE).await?;
+    let (url, original) = (setup.server.url(&setup.database), setup.sources[0].name());
+    let clone = format!("{}_clone", setup.database);
+    psql(&url, &postgres::dump(&url, &["--schema", original])?.replace(original, &clone))?;
+    setup.exits(&["check"], 1, &[&format!("{clone} was last read as another tenant")]).await.map(drop)
+}
