@@ -89,8 +89,17 @@ export async function reset(conn: Connection, options: SchemaOption = {}): Promi
 
 async function tableOf(driver: Driver, schema: string | undefined): Promise<TestTable> {
   const { dialect } = driver;
+  // A handler can change the search path, for example to enter a tenant's schema.
+  schema ??= dialect === "postgres" ? await schemaInSearchPath(driver) : undefined;
   if (dialect === "mysql" || (await isSource(driver, schema))) return sourceTable(driver, schema);
   return storeTable(driver, dialect, schema);
+}
+
+async function schemaInSearchPath(driver: Driver): Promise<string | undefined> {
+  const sql = `SELECT nspname::text AS name FROM pg_catalog.pg_class AS tasks
+    JOIN pg_catalog.pg_namespace AS n ON n.oid = relnamespace WHERE tasks.oid = to_regclass('outbox_tasks')`;
+  const [row] = (await driver.query(sql, [])) as { name: string }[];
+  return row?.name;
 }
 
 /** Returns the schema if it has the tables. A test's database can differ from the one that its worker names. */

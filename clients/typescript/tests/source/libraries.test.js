@@ -131,6 +131,15 @@ test("drain deletes a row that a handler's commit has renumbered", { skip: !admi
   assert.deepEqual([payloadsOf(jobs), await enqueued(admin.conn)], [["unique", "later"], []]);
 });
 
+test("drain stays with its table if a handler changes the search path", { skip: !admin.isPostgres }, async (t) => {
+  await reset(admin.conn);
+  await admin.query("BEGIN");
+  t.after(() => admin.query("ROLLBACK"));
+  await job.enqueueMany(admin.conn, ["first", "second"]);
+  const jobs = await drain(workerWith(async () => void (await admin.query("SET LOCAL search_path = elsewhere"))), admin.conn);
+  assert.deepEqual(payloadsOf(jobs), ["first", "second"]);
+});
+
 test("migrate turns neither a SQLite source into a store, nor a store into a source", { skip: !isSqlite }, async () => {
   await fails(() => migrate(admin.conn), /because it is a source; pass source: true/);
   const store = await connect("sqlite://:memory:");
