@@ -4,6 +4,7 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::protocol::MAX_ROWS;
+use crate::protocol::lease::holder;
 use crate::test_support::memory::{MemorySource, MemoryStore, Table, World};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -149,7 +150,7 @@ async fn a_second_store_stands_by_until_the_first_has_left_rows_alone_for_a_leas
 async fn a_process_that_cannot_write_to_the_store_releases_the_lease() {
     let (world, store) = store_with_backlog(1);
     let mut protocol = started(&store, "relay#1").await;
-    world.lock().leased_to = Some("relay#1/".to_owned());
+    world.lock().leased_to = Some(holder("relay#1", ""));
     world.lock().is_store_read_only = true;
     assert!(matches!(turns(&mut protocol, 1).await, Err(SourceError::Store(_))));
     assert_eq!(world.lock().leased_to, None);
