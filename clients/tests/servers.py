@@ -165,7 +165,7 @@ class Outbox:
             workers = {{ listen = "127.0.0.1:{self._port}", token_file = "tokens" }}
             queues.mail = {{ workers = true, published = "keep" }}
         """)
-        guide = (ROOT / "docs/reference/messages.md").read_text()
+        guide = (ROOT / "docs/consuming.md").read_text()
         engine = "PostgreSQL" if server else "SQLite"
         self.query(
             re.search(rf"-- {engine}\n(CREATE TABLE IF NOT EXISTS processed_events.*?);", guide, re.S)[1]

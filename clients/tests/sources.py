@@ -81,7 +81,7 @@ class MySqlSource(Source):
         self.options = {"unix_socket": server.socket, "user": "root", "database": self.name}
         self.run_script(f"CREATE DATABASE `{self.name}`", database=None)
         if migrated:
-            guide = (ROOT / "docs/reference/messages.md").read_text()
+            guide = (ROOT / "docs/consuming.md").read_text()
             processed_events = re.search(r"-- MySQL\n(CREATE TABLE .*?;)", guide, re.S)[1]
             self.run_script((ROOT / "migrations/mysql/0002_source.sql").read_text() + processed_events)
 

@@ -1,7 +1,7 @@
 # A trial setup with PostgreSQL, Apache Kafka and the relay. Run this in the repository root:
 #   docker compose -f deploy/compose/compose.yaml up --build
 # It has a single Kafka node and a hard-coded password, so do not use it in production.
-# See docs/reference/deployment.md.
+# See docs/deploy.md.
 x-relay: &relay
   image: outbox
   environment:

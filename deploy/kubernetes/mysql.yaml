@@ -1,4 +1,4 @@
-# Runs one relay for a source on MySQL, MariaDB or PostgreSQL, with a SQLite store on a persistent volume. See docs/reference/sources.md#kubernetes.
+# Runs one relay for a source on MySQL, MariaDB or PostgreSQL, with a SQLite store on a persistent volume. See docs/sources.md#kubernetes.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -96,7 +96,7 @@ groups:
         ##
         ## Run `outbox relays`, and restart any missing relays and workers. If they are running, check the scrape
         ## configuration. By default, `http.listen` accepts only local connections, and `outbox work` serves metrics only with
-        ## `--metrics`. With [several databases](monitoring.md#several-databases), the alert also names a store whose
+        ## `--metrics`. With [several databases](../monitoring.md#several-databases), the alert also names a store whose
         ## processes have all stopped.
         # absent() misses one store among several, so also report each named store that was seen in the last day.
         expr: >-
@@ -171,7 +171,7 @@ groups:
         ## A claim expired in the last 15 minutes.
         ##
         ## The events of the expired claim may be delivered twice. Check whether a relay crashed, ran out of memory or was
-        ## killed during a deployment. Repeated crashes can indicate a [poison message](delivery.md#poison-messages). If no relay exited,
+        ## killed during a deployment. Repeated crashes can indicate a [poison message](../retries.md#poison-messages). If no relay exited,
         ## consider raising the queue's `lease`. In a job queue, check the workers instead.
         expr: >-
           sum by (store, queue) (

@@ -1,4 +1,4 @@
-"""Forwards the HTTP sink's requests to a broker. See docs/sinks/other.md.
+"""Forwards the HTTP sink's requests to a broker. See examples/bridge/README.md.
 
 Redis stands in for your broker. To use another one, replace the class Broker.
 """

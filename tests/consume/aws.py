@@ -2,7 +2,7 @@
 
 aws.py ENDPOINT create DESTINATION [raw|notification|none]   a queue, or a topic and its subscription
 aws.py ENDPOINT set DESTINATION NAME VALUE   sets an attribute of a queue, or of a topic's subscription
-aws.py ENDPOINT read DESTINATION      every message as a line of JSON, decoded as docs/sinks/sqs.md describes
+aws.py ENDPOINT read DESTINATION      every message as a line of JSON, decoded as docs/sinks/aws.md describes
 aws.py ENDPOINT read-raw DESTINATION  the same, but with the attributes and the body as they arrived
 """
 

@@ -34,7 +34,7 @@ pub(crate) async fn setup_warnings(shared: &Shared) -> Result<Vec<String>, Store
     }
     let warning = "The outbox is on a Citus coordinator. If a transaction writes to one worker node, its rows can commit \
         while its event is lost. Force two-phase commit in every transaction that writes an event, or use an outbox on \
-        each worker node. See \"Citus\" in docs/reference/shards.md.";
+        each worker node. See \"Citus\" in docs/scaling.md.";
     Ok(vec![warning.to_owned()])
 }
 

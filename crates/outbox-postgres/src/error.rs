@@ -127,7 +127,7 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
         }
         _ if message.starts_with("operation is not allowed on this node") => StoreError::Unfit(format!(
             "{message}; this is a Citus worker node, so run the command with \
-             PGOPTIONS='-c citus.enable_ddl_propagation=off'. See \"Citus\" in docs/reference/shards.md"
+             PGOPTIONS='-c citus.enable_ddl_propagation=off'. See \"Citus\" in docs/scaling.md"
         )),
         _ => match code.get(..2) {
             // These SQLSTATE classes cover connection errors, authorization, insufficient resources, statement

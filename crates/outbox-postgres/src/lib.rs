@@ -3,7 +3,7 @@
 //! Claiming a batch takes one autocommit statement, and settling it takes another. The rows of a large claim are
 //! read in between. Each statement calls a database function. The migrations install these functions. The function
 //! names include a version, so that two releases can run side by side during an upgrade.
-//! `docs/internals/claim-protocol.md` describes the protocol.
+//! `crates/outbox-store/PROTOCOL.md` describes the protocol.
 //!
 //! Applications can rely on [`Config`], [`PostgresOptions::from_url`] with the fields of its result, and
 //! [`PostgresStore::connect`]. Everything else is internal, and can change in any release.

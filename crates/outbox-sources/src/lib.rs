@@ -2,7 +2,7 @@
 //!
 //! `protocol` has the rules, over the traits `Source` and `SourceStore`, and `reader` repeats its turns. [`Readers`] keeps a reader
 //! for each database that the URL matches. `postgres`, `mysql` and `sqlite` implement the source. This crate is internal and has no stable API.
-//! `docs/internals/sources.md` explains the design.
+//! `crates/outbox-sources/PROTOCOL.md` explains the design.
 #![allow(
     missing_docs,
     clippy::exhaustive_enums,

@@ -1,4 +1,4 @@
-//! The limits that all processes of a queue share. See "Limits" in `docs/internals/claim-protocol.md`.
+//! The limits that all processes of a queue share. See "Limits" in `crates/outbox-store/PROTOCOL.md`.
 
 use std::fmt;
 use std::str::FromStr;

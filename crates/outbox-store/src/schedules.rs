@@ -1,4 +1,4 @@
-//! The database side of cron schedules. See `docs/internals/schedules.md`.
+//! The database side of cron schedules. See `crates/outbox-runtime/src/schedule/README.md`.
 //!
 //! A store has no rules about ticks. Callers read a schedule, decide, and save it if nobody else has changed it.
 

@@ -116,5 +116,5 @@ pub use worker_error::WorkerError;
 
 /// Compiles the Rust examples in the worker guide as doctests.
 #[cfg(all(doctest, feature = "postgres"))]
-#[doc = include_str!("../../../docs/jobs/rust.md")]
+#[doc = include_str!("../README.md")]
 struct Guide;

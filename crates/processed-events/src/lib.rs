@@ -99,5 +99,5 @@ pub use table::{Engine, MAX_SCHEMA_BYTES, MAX_TABLE_BYTES};
     feature = "tokio-postgres",
     feature = "_rusqlite"
 ))]
-#[doc = include_str!("../../../docs/rust-consumer.md")]
+#[doc = include_str!("../README.md")]
 mod guide {}

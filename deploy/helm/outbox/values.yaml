@@ -1,4 +1,4 @@
-# docs/reference/helm.md in the repository explains these values.
+# deploy/helm/outbox/README.md in the repository explains these values.
 
 image:
   # Required. If this is empty, build an image, push it to your registry, and set its name here.

@@ -1,5 +1,5 @@
 //! Enqueues and deduplicates events with drivers that have no Cargo feature in `outbox-schema` and
-//! `processed-events`. Copy the module for your driver. `docs/rust-drivers.md` is the guide.
+//! `processed-events`. Copy the module for your driver. `examples/rust-drivers/README.md` is the guide.
 //!
 //! `../shop` is the application of `docs/rust.md`. `scripts/check-drivers` builds it with both versions of sqlx.
 

@@ -1,4 +1,4 @@
-//! Applies each event once on MySQL. `docs/databases/mysql-rust.md` shows this code.
+//! Applies each event once on MySQL. `docs/rust.md` shows this code.
 
 // docs: begin
 use processed_events::{EventMeta, ProcessedEvents, once};

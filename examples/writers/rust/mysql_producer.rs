@@ -1,4 +1,4 @@
-//! Writes an order and its event in one transaction on MySQL. `docs/databases/mysql-rust.md` shows this code.
+//! Writes an order and its event in one transaction on MySQL. `docs/rust.md` shows this code.
 
 // docs: begin
 use outbox_schema::{NewEvent, enqueue};

@@ -1,4 +1,4 @@
-//! An exhaustive model checker for the claim protocol in `docs/internals/claim-protocol.md`.
+//! An exhaustive model checker for the claim protocol in `crates/outbox-store/PROTOCOL.md`.
 //!
 //! The model has up to two relays and a few rows that share one ordering key. Other keys appear only through
 //! their effect on the scan. Each step is one database transaction or one publish. The model covers:

@@ -18,7 +18,7 @@ mod with_tokio_postgres;
 
 const ORDERS: &str = include_str!("../../../examples/writers/orders.sql");
 const CREATED_KEY: &str = "shop:order:101:created";
-pub(crate) const CONSUMER_GUIDE: &str = include_str!("../../../docs/reference/messages.md");
+pub(crate) const CONSUMER_GUIDE: &str = include_str!("../../../docs/consuming.md");
 
 /// Returns the SQL code blocks of a Markdown page, in order.
 pub(crate) fn sql_blocks(page: &str) -> impl Iterator<Item = &str> {
@@ -120,7 +120,7 @@ async fn custom_schema() {
 #[tokio::test]
 async fn producer_sql() {
     let guide = include_str!("../../../docs/writing.md");
-    let reference = include_str!("../../../docs/reference/events.md");
+    let reference = include_str!("../../../docs/writing.md");
     let (on_sqlite, on_postgres): (Vec<&str>, Vec<&str>) =
         sql_blocks(guide).chain(sql_blocks(reference)).partition(|block| block.starts_with("-- SQLite"));
     assert_eq!((on_sqlite.len(), on_postgres.len()), (3, 7));

@@ -1,4 +1,4 @@
-"""One run of `outbox engine`. docs/internals/engine.md specifies the protocol."""
+"""One run of `outbox engine`. clients/ENGINE.md specifies the protocol."""
 
 import json
 import logging

@@ -1,4 +1,4 @@
-// One `outbox engine` child process, which docs/internals/engine.md specifies.
+// One `outbox engine` child process, which clients/ENGINE.md specifies.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";

@@ -1,6 +1,6 @@
 //! Reads the rows of a claim after it has committed, so that no lock is held while a large result is sent.
 //!
-//! See "Reading the claimed rows" in `docs/internals/claim-protocol.md`.
+//! See "Reading the claimed rows" in `crates/outbox-store/PROTOCOL.md`.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! The scan cursor, which lets a claim skip delivered rows without missing transactions that commit late.
 //!
-//! See "The scan cursor" in `docs/internals/claim-protocol.md`.
+//! See "The scan cursor" in `crates/outbox-store/PROTOCOL.md`.
 
 use sqlx::Row;
 use sqlx::postgres::PgRow;

@@ -1,6 +1,6 @@
 //! Waits between the claims of one queue, and chooses between notifications and polling.
 //!
-//! See "Wake-ups" in `docs/internals/claim-protocol.md`.
+//! See "Wake-ups" in `crates/outbox-store/PROTOCOL.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -177,7 +177,7 @@ async fn an_unresponsive_destination_does_not_block_others() {
 /// New events for the unresponsive destination keep arriving, so every batch could stall on it.
 #[tokio::test(flavor = "multi_thread")]
 async fn steady_traffic_to_an_unresponsive_destination_does_not_block_others() {
-    /// The limit for NATS and RabbitMQ in `docs/internals/flow-control.md`. The scripted sink sends as they do.
+    /// The limit for NATS and RabbitMQ in `crates/outbox-relay/src/pipeline/README.md`. The scripted sink sends as they do.
     const MAX_SLOW_BATCHES: usize = 8;
     const ROUNDS: usize = 50;
     let is_dead = |delivery: &Delivery| delivery.destination.as_deref() == Some("dead");

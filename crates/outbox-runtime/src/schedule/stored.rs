@@ -1,4 +1,4 @@
-//! A schedule as the database stores it, and the changes to it. See `docs/internals/schedules.md`.
+//! A schedule as the database stores it, and the changes to it. See `crates/outbox-runtime/src/schedule/README.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Finds work that is outstanding but does not finish, without asking why.
 //!
-//! The gauges export this result, and `outbox-admin` explains it. `docs/internals/diagnostics.md` lists the evidence.
+//! The gauges export this result, and `outbox-admin` explains it. `crates/outbox-runtime/src/stalls/README.md` lists the evidence.
 
 mod counts;
 mod endpoints;

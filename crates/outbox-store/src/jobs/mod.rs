@@ -2,7 +2,7 @@
 //!
 //! A job is an event in a queue that has a [`JobPolicy`](crate::JobPolicy). A running job has a claim of its
 //! own, so [`Store::sweep`](crate::Store::sweep) recovers it like any other claim. See "Jobs" in
-//! `docs/internals/claim-protocol.md`.
+//! `crates/outbox-store/PROTOCOL.md`.
 
 mod error_text;
 mod lease;

@@ -1,7 +1,7 @@
 {{- /* Reports all missing and invalid values at once. This file renders no resource. */}}
 {{- $problems := list }}
 {{- if not .Values.image.repository }}
-{{- $problems = append $problems "image.repository is required, because no image is published: build one as docs/reference/deployment.md describes, push it to your registry, and set image.repository to its name" }}
+{{- $problems = append $problems "image.repository is required, because no image is published: build one as docs/deploy.md describes, push it to your registry, and set image.repository to its name" }}
 {{- end }}
 {{- if not (or .Values.existingSecret .Values.shards) }}
 {{- $problems = append $problems "existingSecret is required: create a Secret with the PostgreSQL URL in the key store-url, and set existingSecret to its name" }}

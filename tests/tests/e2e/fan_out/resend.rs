@@ -11,7 +11,7 @@ use super::receiver::Receiver;
 use super::roles::create_role;
 use super::{ENDPOINTS_CONFIG, add_endpoint, drain, event};
 
-const MANUAL: &str = include_str!("../../../../docs/reference/routing.md");
+const MANUAL: &str = include_str!("../../../../docs/webhooks.md");
 
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 

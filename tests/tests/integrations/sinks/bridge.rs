@@ -1,4 +1,4 @@
-//! Tests `examples/bridge` with a real Redis server and the configuration in `docs/sinks/other.md`.
+//! Tests `examples/bridge` with a real Redis server and the configuration in `examples/bridge/README.md`.
 
 use std::collections::HashMap;
 use std::fs;
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::{Received, consume};
 
-const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/sinks/other.md");
+const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/bridge/README.md");
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/bridge/bridge.py");
 /// The queue's destination in the guide.
 const STREAM: &str = "orders";

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 const PAGES: &str = concat!(
     include_str!("../../../../docs/sources.md"),
-    include_str!("../../../../docs/reference/sources.md")
+    include_str!("../../../../docs/sources.md")
 );
 const ORDERS: &str = include_str!("../../../../examples/writers/orders-mysql.sql");
 

@@ -21,7 +21,7 @@ use self::queue::{Outcome, Queue, State};
 const MAX_GROWTH_FACTOR: f64 = 1.3;
 
 /// The cells whose work does grow, each with its measured factor.
-/// "Cost of a claim" in docs/internals/claim-protocol.md explains them.
+/// "Cost of a claim" in crates/outbox-store/PROTOCOL.md explains them.
 const RECORDED_GROWTH: &[(Engine, Condition, Kind, f64)] = &[
     // The search for a key's next job reads the key's later delayed jobs.
     (Postgres, Backlog(State::Future), kind(Worker, Ordered, Rows::FewKeys), 1.6),

@@ -19,7 +19,7 @@ use crate::engines::{on_each_engine, on_each_postgres};
 use crate::enqueue::database;
 use crate::guide::sql_blocks;
 
-const REFERENCE: &str = include_str!("../../../../docs/reference/jobs.md");
+const REFERENCE: &str = include_str!("../../../../docs/jobs.md");
 const SQLITE_SOURCE: &str = include_str!("../../../../migrations/sqlite-source/0002_source.sql");
 
 fn documented(start: &str) -> &'static str {

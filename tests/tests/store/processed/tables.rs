@@ -16,7 +16,7 @@ const POSTGRES: &str = "INSERT INTO processed_events (event_id, processed_at) VA
 const SQLITE: &str = "INSERT INTO processed_events (event_id, processed_at) \
     VALUES ('billing/e1', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)) ON CONFLICT (event_id) DO NOTHING";
 
-/// Returns the first SQL block in docs/reference/messages.md that contains `part`.
+/// Returns the first SQL block in docs/consuming.md that contains `part`.
 pub(super) fn guide_sql(part: &str) -> &'static str {
     sql_blocks(CONSUMER_GUIDE).find(|block| block.contains(part)).expect(part)
 }

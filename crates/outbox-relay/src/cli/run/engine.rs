@@ -1,4 +1,4 @@
-//! `outbox engine`: the private relay of a client library's worker. `docs/internals/engine.md` specifies the protocol.
+//! `outbox engine`: the private relay of a client library's worker. `clients/ENGINE.md` specifies the protocol.
 
 use std::io;
 use std::net::SocketAddr;

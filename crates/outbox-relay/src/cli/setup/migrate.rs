@@ -120,7 +120,7 @@ async fn warn_about_unusable_endpoints(settings: &ResolvedConfig, store: &dyn St
         && let Err(StoreError::Unfit(problem)) = store.routing().endpoints(Vec::new()).await
     {
         out::warning(format_args!(
-            "cannot deliver to customers' endpoints yet: {problem} See \"Roles and grants\" in docs/reference/routing.md."
+            "cannot deliver to customers' endpoints yet: {problem} See \"Roles and grants\" in docs/webhooks.md."
         ));
     }
 }

@@ -15,7 +15,7 @@ use crate::shared::tls::files::TlsFiles;
 pub(super) const MAX_MESSAGE_BYTES: u32 = 1 << 20;
 const MIN_MESSAGE_BYTES: u32 = 1024;
 
-/// The options of both sinks. `docs/sinks/sqs.md` describes them.
+/// The options of both sinks. `docs/sinks/aws.md` describes them.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Options {

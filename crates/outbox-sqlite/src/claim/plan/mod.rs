@@ -1,6 +1,6 @@
 //! Pure functions that decide which rows a claim takes, which it parks, and how far it scans.
 //!
-//! The rules are described in `docs/internals/claim-protocol.md`. This crate uses the following terms:
+//! The rules are described in `crates/outbox-store/PROTOCOL.md`. This crate uses the following terms:
 //!
 //! - A key's *blocking event*, or *head*, is a retried, snoozed or FAILED row that its later rows wait for.
 //! - Those later rows are *followers*. A claim *parks* them, so that later scans skip them.

@@ -1,4 +1,4 @@
-//! Follows events from `outbox-schema` through a relay, with the code of `docs/databases/mysql-rust.md`.
+//! Follows events from `outbox-schema` through a relay, with the code of `docs/rust.md`.
 
 #[path = "../../../../../examples/writers/rust/mysql_consumer.rs"]
 mod billing;
