@@ -70,6 +70,8 @@ install_client_packages() {
   [ -x /usr/sbin/mariadbd ] || missing+=(mariadb-server-core)
   command -v mariadb >/dev/null || missing+=(mariadb-client-core)
   command -v openssl >/dev/null || missing+=(openssl)
+  command -v go >/dev/null || missing+=(golang-go)
+  command -v mvn >/dev/null || missing+=(maven)
   [ -e /usr/include/sqlite3.h ] || missing+=(libsqlite3-dev)
   apt_install "${missing[@]}"
 }

@@ -127,7 +127,7 @@ def start_worker(language, node_app, start, tmp_path):
         elif language == "typescript":
             command = ["node", node_app / "tests/worker.js"]
         else:
-            command = [os.environ["OUTBOX_RUST_WORKER_BIN"]]
+            command = [os.environ[f"OUTBOX_{language.upper()}_WORKER_BIN"]]
         return start([*command, json.dumps(settings)], cwd=tmp_path, env=os.environ | (environment or {}))
 
     return start_program

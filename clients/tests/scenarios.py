@@ -2,8 +2,13 @@
 
 import pytest
 
-# Replaces the fixture `language`, which covers only the clients.
-all_workers = pytest.mark.parametrize("language", ["python", "typescript", "rust"])
+# These workers give each job a goroutine or thread, so no handler can keep another one from starting.
+THREADED_WORKERS = ["go", "java"]
+# The workers that use the worker API. The Rust worker connects to the database.
+HTTP_WORKERS = ["python", "typescript", *THREADED_WORKERS]
+
+# Replaces the fixture `language`, which covers only Python and TypeScript.
+all_workers = pytest.mark.parametrize("language", [*HTTP_WORKERS, "rust"])
 
 # The lease, in seconds, of tests that wait for heartbeats. A worker sends one after a third of the lease, so
 # the lease survives if a loaded machine stalls the worker or the relay for up to 8 seconds.

@@ -2,7 +2,14 @@
 
 import time
 
-from scenarios import SHORT_LEASE, all_workers, is_requeued, wait_until_done, wait_until_started
+from scenarios import (
+    SHORT_LEASE,
+    THREADED_WORKERS,
+    all_workers,
+    is_requeued,
+    wait_until_done,
+    wait_until_started,
+)
 
 pytestmark = all_workers
 
@@ -10,9 +17,11 @@ pytestmark = all_workers
 QUIET_SECONDS = 2
 
 
-def test_a_hung_event_loop_releases_the_jobs_that_have_not_started(sqlite, serve, release):
+def test_a_hung_event_loop_releases_the_jobs_that_have_not_started(sqlite, serve, release, language):
     jobs = [sqlite.add_job("ignore_cancellation") for _ in range(4)]
     worker = serve(sqlite, concurrency=8, lease=SHORT_LEASE)
+    if language in THREADED_WORKERS:
+        wait_until_started(worker, *jobs)
     worker.wait_until(lambda: any(f"started {job_id}" in worker.output for job_id in jobs))
     waiting = [job_id for job_id in jobs if f"started {job_id}" not in worker.output]
     last_held = time.monotonic()
@@ -30,7 +39,7 @@ def test_a_hung_event_loop_releases_the_jobs_that_have_not_started(sqlite, serve
     assert [worker.output.count(f"started {job_id}") for job_id in jobs] == [1] * 4
 
 
-def test_a_timeout_begins_when_the_handler_starts(sqlite, serve, release):
+def test_a_timeout_begins_when_the_handler_starts(sqlite, serve, release, language):
     # Polling could miss a claim, because the Rust worker requeues a job that cannot start.
     sqlite.query("CREATE TABLE claimed (job_id)")
     sqlite.query(
@@ -45,11 +54,18 @@ def test_a_timeout_begins_when_the_handler_starts(sqlite, serve, release):
         assert sqlite.row(job_id, "last_error") == ("timed out after 3s",)
 
     wait_until_started(worker, blocking)
-    delayed = sqlite.add_job("wait")
-    worker.wait_until(lambda: sqlite.query("SELECT 1 FROM claimed WHERE job_id = ?", delayed))
     # A timeout that began with the claim would end this much too early. A stall can only make it end later.
-    time.sleep(1.5)
-    before_start = time.monotonic()
+    delay = 1.5
+    if language in THREADED_WORKERS:
+        # The job starts when it arrives, so the delay is that of the long poll.
+        time.sleep(delay)
+        before_start = time.monotonic()
+        delayed = sqlite.add_job("wait")
+    else:
+        delayed = sqlite.add_job("wait")
+        worker.wait_until(lambda: sqlite.query("SELECT 1 FROM claimed WHERE job_id = ?", delayed))
+        time.sleep(delay)
+        before_start = time.monotonic()
     release(blocking)
     returning = sqlite.add_job("poll")
     wait_for_timeout(delayed)

@@ -22,7 +22,7 @@ def test_a_handler_receives_the_fields_of_its_job(sqlite, serve):
 
 def test_each_way_to_end_a_handler_has_its_outcome(outbox, serve, language):
     errors = {"fail": "Error: broken", "fail_with_cause": "cannot send the mail", "unknown": "no handler"}
-    if language != "rust":
+    if language in ("python", "typescript"):
         errors["generator"] = "generator"
     jobs = {job_type: outbox.add_job(job_type) for job_type in ["succeed", "permanent", "snooze", *errors]}
     outbox.query("UPDATE outbox_tasks SET lost_count = 2 WHERE id = ?", jobs["snooze"])

@@ -1,4 +1,4 @@
-"""The Python and TypeScript workers with a scripted relay."""
+"""The workers that use the worker API, with a scripted relay."""
 
 import ssl
 import subprocess
@@ -8,13 +8,18 @@ from contextlib import closing
 import pytest
 
 from mock_relay import PROXY_404, MockRelay
-from scenarios import requeue, wait_for_requests, wait_until_started
+from scenarios import HTTP_WORKERS, requeue, wait_for_requests, wait_until_started
 from servers import TOKEN
 
 # The lease, in seconds, of tests that wait for a whole lease. Two thirds of it remain at a heartbeat, so a
 # stall of 5 seconds does not end it early.
 MIN_LEASE = 9
 MIN_REMAINING_LEASE = MIN_LEASE * 2 // 3
+
+
+@pytest.fixture(params=HTTP_WORKERS)
+def language(request):
+    return request.param
 
 
 def test_the_options_are_sent_with_a_claim(language, mock, start_worker):
@@ -96,6 +101,8 @@ def test_a_job_whose_response_outlasts_its_lease_starts_if_the_lease_can_be_rene
     assert not mock.sent("snooze")
 
 
+# Only an event loop can keep a claimed job waiting.
+@pytest.mark.parametrize("language", ["python", "typescript"])
 @pytest.mark.parametrize(("lease", "limit"), [(12, 4), (3, 2)])
 def test_a_job_waits_for_a_third_of_its_lease_and_at_least_2_seconds(
     mock, start_worker, release, lease, limit
@@ -229,14 +236,15 @@ def test_the_token_is_not_logged_or_sent_to_a_proxy_or_redirect_target(mock, sta
     assert TOKEN not in worker.output
 
 
-def test_https_verifies_the_certificate(start_worker, tmp_path):
+def test_https_verifies_the_certificate(language, start_worker, tmp_path):
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert"
     command += " -subj /CN=relay -addext subjectAltName=IP:127.0.0.1"
     subprocess.run(command.split(), cwd=tmp_path, check=True)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(tmp_path / "cert", tmp_path / "key")
     with closing(MockRelay(tls)) as mock:
-        start_worker(mock.url).wait_for("signed certificate")
+        rejections = {"go": "signed by unknown authority", "java": "valid certification path"}
+        start_worker(mock.url).wait_for(rejections.get(language, "signed certificate"))
         assert mock.requests == []
         mock.add_job("succeed")
         trusted = dict.fromkeys(["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"], str(tmp_path / "cert"))

@@ -1,8 +1,12 @@
-"""The Python and TypeScript workers with a shared relay."""
+"""The workers that use the worker API, with a shared relay."""
+
+import pytest
 
 from processes import wait_until
-from scenarios import SHORT_LEASE, wait_for_heartbeats, wait_until_done, wait_until_started
+from scenarios import HTTP_WORKERS, SHORT_LEASE, wait_for_heartbeats, wait_until_done, wait_until_started
 from servers import TOKEN
+
+pytestmark = pytest.mark.parametrize("language", HTTP_WORKERS)
 
 
 def test_an_outcome_survives_a_relay_restart(outbox, start_worker, release):
