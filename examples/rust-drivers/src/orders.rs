@@ -6,7 +6,6 @@ use sqlx::PgPool;
 
 use crate::sqlx_postgres::{enqueue, once};
 
-// docs: begin
 /// The producer commits the order and its event together.
 pub async fn place_order(pool: &PgPool, order_id: &str) -> Result<()> {
     let mut tx = pool.begin().await?;
@@ -23,4 +22,3 @@ pub async fn count_order(pool: &PgPool, event_id: &str) -> Result<()> {
     }
     Ok(tx.commit().await?)
 }
-// docs: end
