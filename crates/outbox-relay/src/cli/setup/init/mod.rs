@@ -222,9 +222,3 @@ fn print_next_steps(sink: SinkTemplate, source_url: Option<&str>, has_schema: bo
     }
     Ok(())
 }
-
-/// Returns the sink types of a build with the default features.
-#[cfg(test)]
-pub(crate) fn all_sink_types() -> Vec<&'static str> {
-    template::TEMPLATES.iter().map(|template| template.kind).collect()
-}

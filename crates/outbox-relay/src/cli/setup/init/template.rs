@@ -17,7 +17,7 @@ pub(super) struct SinkTemplate {
 const AWS_OPTIONS: &str = "# Credentials come from the AWS SDK's chain, such as an IAM role or AWS_PROFILE.\n\
                            region = \"eu-west-1\"\n";
 
-pub(super) const TEMPLATES: [SinkTemplate; 11] = [
+const TEMPLATES: [SinkTemplate; 11] = [
     SinkTemplate {
         kind: "file",
         destination: None,
