@@ -23,8 +23,8 @@ This page lists the Prometheus metrics that `outbox run` exports. To see their c
 curl http://127.0.0.1:9464/metrics
 ```
 
-[Monitoring](../monitoring.md#metrics) explains how to scrape them, and its [reference](../monitoring.md#metrics) how to aggregate them.
-[Delivery errors](../retries.md#outcomes) lists the values of the `cause` label.
+[Monitoring](../monitoring.md#metrics) explains how to scrape and aggregate them.
+The values of the `cause` label are the [outcomes of a failed delivery](../retries.md#outcomes).
 The relay also exports the standard `process_*` metrics for CPU time, memory, threads and file descriptors.
 If you set [`store.name`](../scaling.md#name-each-database), every metric also has the label `store`.
 
