@@ -115,25 +115,23 @@ async fn custom_schema() {
     assert_eq!(rows, ["101", "102"]);
 }
 
-/// Runs every SQL block of the producer guide and the event reference on the engine that the block names. The
-/// default is PostgreSQL.
+/// Runs every SQL block of the producer guide on the engine that the block names. The default is PostgreSQL.
 #[tokio::test]
 async fn producer_sql() {
     let guide = include_str!("../../../docs/writing.md");
-    let reference = include_str!("../../../docs/writing.md");
     let (on_sqlite, on_postgres): (Vec<&str>, Vec<&str>) =
-        sql_blocks(guide).chain(sql_blocks(reference)).partition(|block| block.starts_with("-- SQLite"));
-    assert_eq!((on_sqlite.len(), on_postgres.len()), (3, 7));
+        sql_blocks(guide).partition(|block| block.starts_with("-- SQLite"));
+    assert_eq!((on_sqlite.len(), on_postgres.len()), (2, 5));
     let mut db = database(shared(), "public").await;
     let grant = "GRANT SELECT (id, status), UPDATE (available_at) ON outbox_tasks";
-    assert!(reference.contains(grant));
+    assert!(guide.contains(grant));
     sqlx::raw_sql(AssertSqlSafe(format!("{grant} TO PUBLIC"))).execute(&mut db.owner).await.unwrap();
     for block in &on_postgres {
         let role = if block.contains("outbox_identity") { &mut db.owner } else { &mut db.producer };
         sqlx::raw_sql(AssertSqlSafe((*block).to_owned())).execute(role).await.expect(block);
     }
     let rows = db.column("SELECT aggregate_type FROM outbox_tasks ORDER BY seq").await;
-    assert_eq!(rows, ["Order", "Order", "Order", "Invoice", "Invoice"]);
+    assert_eq!(rows, ["Order", "Invoice", "Order", "Invoice"]);
     // The examples must use the default queue. An event in any other queue would make `outbox check` fail
     // with the quickstart configuration.
     assert_eq!(db.column("SELECT DISTINCT queue FROM outbox_tasks").await, ["default"]);
@@ -141,7 +139,7 @@ async fn producer_sql() {
     connection.execute_batch(include_str!("../../../migrations/sqlite/0001_outbox.sql")).unwrap();
     connection.execute_batch(include_str!("../../../migrations/sqlite/0024_identity.sql")).unwrap();
     // The key is a duplicate until the last block gives the database a new offset.
-    for (block, events) in [(0, 1), (1, 2), (1, 2), (2, 2), (1, 3)] {
+    for (block, events) in [(0, 1), (0, 1), (1, 1), (0, 2)] {
         connection.execute_batch(on_sqlite[block]).unwrap();
         assert_eq!(
             connection.query_row("SELECT count(*) FROM outbox_tasks", [], |row| row.get(0)),
