@@ -92,8 +92,8 @@ def test_on_mysql_the_guides_flush_keeps_the_order(source, start):
 
 def test_on_mysql_the_documented_trigger_locks_only_the_events_key_until_the_commit(source):
     _, first, second = source
-    reference = (ROOT / "docs/sources.md").read_text()
-    first.execute(re.search(r"```sql\n(CREATE TABLE outbox_key_locks.*?)```", reference, re.S)[1])
+    guide = (ROOT / "docs/sources.md").read_text()
+    first.execute(re.search(r"```sql\n(CREATE TABLE outbox_key_locks.*?)```", guide, re.S)[1])
     second.execute("SET innodb_lock_wait_timeout = 0")
     # The first round creates the row of the lock, and the second finds it.
     for _ in range(2):

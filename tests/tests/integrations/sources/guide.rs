@@ -1,5 +1,5 @@
-//! Runs the SQL of the guide and the reference for sources, and the programs for MySQL in `examples/writers`.
-//! `clients/tests/test_guides.py` follows the guide's commands on PostgreSQL.
+//! Runs the SQL of `docs/sources.md`, and the programs for MySQL in `examples/writers`.
+//! `clients/tests/test_guides.py` follows the page's first commands on PostgreSQL.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,15 +15,12 @@ use sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-const PAGES: &str = concat!(
-    include_str!("../../../../docs/sources.md"),
-    include_str!("../../../../docs/sources.md")
-);
+const PAGE: &str = include_str!("../../../../docs/sources.md");
 const ORDERS: &str = include_str!("../../../../examples/writers/orders-mysql.sql");
 
 /// Returns the code blocks of the section, which must have `N` of them.
 fn blocks<const N: usize>(heading: &str) -> Result<[&'static str; N]> {
-    let (_, section) = PAGES.split_once(&format!("# {heading}\n")).context("the heading is missing")?;
+    let (_, section) = PAGE.split_once(&format!("# {heading}\n")).context("the heading is missing")?;
     let section = section.split_once("\n##").map_or(section, |(section, _)| section);
     let blocks = section.split("```").skip(1).step_by(2);
     let blocks: Vec<_> = blocks.filter_map(|block| Some(block.split_once('\n')?.1)).collect();
@@ -154,7 +151,7 @@ async fn a_command_runs_the_jobs_and_unique_jobs_merge() -> Result<()> {
     let mut shop = Shop::new().await?;
     let [commands] = blocks("Run jobs")?;
     let [_, insert, work] = commands.split('"').collect::<Vec<_>>()[..] else { bail!("{commands}") };
-    let insert = insert.replace("tenant_acme.", "").replace("gen_random_uuid", "UUID");
+    let insert = insert.replace("gen_random_uuid", "UUID");
     execute(&mut shop.admin, &format!("{insert}; {insert}")).await?;
     let output = shell(&shop.directory, work)?;
     let runs = ["welcome", "digest"].map(|job_type| output.lines().filter(|line| *line == job_type).count());
