@@ -53,6 +53,18 @@ def test_the_python_readme_delivers_an_event_with_a_relay_and_with_a_worker(tmp_
         assert (shell.wait(), shell.output.count('{"total_cents":4200}')) == (0, events)
 
 
+def test_the_python_readme_consumes_an_event_once_and_passes_its_own_test(tmp_path, start):
+    readme = (ROOT / "clients/python/README.md").read_text()
+    for name, code in re.findall(r"Save [^\n]*? as `([\w.]+)`.*?```\w+\n(.*?)```", readme, re.S):
+        (tmp_path / name).write_text(code)
+    environment = ENVIRONMENT | {"PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"}
+    script = "python orders.py; outbox run --once; python consumer.py; python consumer.py; python -m pytest"
+    shell = start(["bash", "-ec", script], cwd=tmp_path, env=environment)
+    assert shell.wait() == 0, shell.output
+    with closing(sqlite3.connect(tmp_path / "billing.db")) as conn:
+        assert conn.execute("SELECT cents FROM revenue").fetchall() == [(4200,)]
+
+
 def test_the_python_readme_runs_a_job_on_mysql(mysql, tmp_path, start):
     source = MySqlSource(mysql, migrated=False)
     user = "readme@localhost"
