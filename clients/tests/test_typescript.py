@@ -2,8 +2,10 @@
 
 import os
 import re
+import sqlite3
 import subprocess
 import time
+from contextlib import closing
 
 import pytest
 
@@ -71,31 +73,22 @@ def test_the_commonjs_build_runs_a_job(node_app, start, tmp_path):
     assert "Hello, CommonJS" in program.output
 
 
-def test_the_readme_examples_for_mysql_run(mysql, node_app, start, tmp_path):
+def test_the_readme_example_runs_a_job_on_mysql(mysql, node_app, start, tmp_path):
     source = MySqlSource(mysql, migrated=False)
-    section = (ROOT / "clients/typescript/README.md").read_text().split("\n## MySQL and MariaDB\n")[1]
-    files = dict(re.findall(r"```js\n// (\S+)\n(.*?)```", section.split("\n## ")[0], re.S))
+    section = (ROOT / "clients/typescript/README.md").read_text().split("\n### MySQL and MariaDB\n")[1]
+    (tmp_path / "shop.mjs").write_text(section.split("```")[1].removeprefix("js"))
     (tmp_path / "node_modules").symlink_to(node_app / "node_modules")
-    for name, code in files.items():
+    program = start(["node", "shop.mjs"], cwd=tmp_path, env=os.environ | {"DATABASE_URL": source.url})
+    assert (program.wait(), program.output.count("Welcome, a@example.org"), source.count()) == (0, 1, 0)
+
+
+def test_the_readme_examples_deliver_consume_and_test_an_event(node_app, start, tmp_path):
+    readme = (ROOT / "clients/typescript/README.md").read_text()
+    for name, code in re.findall(r"```js\n// (\S+)\n(.*?)```", readme, re.S):
         (tmp_path / name).write_text(code)
-
-    def run(*arguments):
-        return start(["node", *arguments], cwd=tmp_path, env=os.environ | {"DATABASE_URL": source.url})
-
-    for name in ["setup.mjs", "jobs.test.mjs", "order.mjs"]:
-        program = run(name)
-        assert program.wait() == 0, program.output
-    worker = run("worker.mjs")
-    worker.wait_for("Receipt for order 101")
-    worker.wait_until(lambda: source.count() == 0)
-    for _ in range(2):
-        assert run("consumer.mjs").wait() == 0
-    assert source.query("SELECT cents FROM revenue") == [(4200,)]
-
-
-def test_the_readme_example_delivers_an_event(node_app, start, tmp_path):
-    section = (ROOT / "clients/typescript/README.md").read_text().split("\n## Deliver an event\n")[1]
-    (tmp_path / "event.mjs").write_text(section.split("```")[1].removeprefix("js"))
     (tmp_path / "node_modules").symlink_to(node_app / "node_modules")
-    assert start(["node", "event.mjs"], cwd=tmp_path).wait() == 0
-    assert "OrderPaid" in (tmp_path / "events.jsonl").read_text()
+    for name in ["orders.test.mjs", "orders.mjs", "consumer.mjs", "consumer.mjs"]:
+        program = start(["node", name], cwd=tmp_path)
+        assert program.wait() == 0, program.output
+    with closing(sqlite3.connect(tmp_path / "billing.db")) as conn:
+        assert conn.execute("SELECT cents FROM revenue").fetchall() == [(4200,)]
