@@ -8,6 +8,7 @@ readonly mdbook_version=0.5.2
 readonly actionlint_version=1.7.12
 readonly postgres18_version=18.6
 readonly go_version=1.27.5
+readonly staticcheck_version=0.8.2
 # Under root the servers run as the user postgres, which must be able to read this directory.
 if [ "$(id -u)" = 0 ]; then tools=/var/cache/outbox-tests; else tools=$PWD/target/test-tools; fi
 client_tools=$tools/client-tools
@@ -267,6 +268,17 @@ install_go() {
   fi
   unset GOROOT
   PATH=$home/$module/bin:$PATH
+}
+
+# Staticcheck reads the compiler's output, so each version of Go needs its own build.
+install_staticcheck() {
+  local home
+  home=$tools/staticcheck-$staticcheck_version-$(go env GOVERSION)
+  if [ ! -x "$home/staticcheck" ]; then
+    say "building Staticcheck $staticcheck_version"
+    GOBIN=$home GOGC=400 go install -gcflags='-N -l -dwarf=false' -ldflags=-s "honnef.co/go/tools/cmd/staticcheck@v$staticcheck_version"
+  fi
+  PATH=$home:$PATH
 }
 
 # pubsub_go COMMAND [ARGUMENT]...: runs Go in tests/pubsub. Its 500 packages compile faster without optimization.

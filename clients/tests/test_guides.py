@@ -19,11 +19,11 @@ from sources import MySqlSource
 
 DOCS = ROOT / "docs"
 GUIDES = re.findall(r"- \[.*\]\((.*)\)", (DOCS / "SUMMARY.md").read_text().split("\n# Languages\n")[0])
-# The first two need a package or a cluster, and the third has no commands.
-NOT_RUN = ["install.md", "kubernetes.md", "comparison.md"]
+# The last has no commands, and the others need a package or a cluster.
+NOT_RUN = ["install.md", "kubernetes.md", "../deploy/helm/outbox/README.md", "comparison.md"]
 # The other pages for languages have tests of their own.
 PAGES = [page for page in GUIDES if page not in NOT_RUN]
-PAGES += ["jobs/http.md", "reference/security.md", "sinks/other.md"]
+PAGES += ["jobs/http.md", "reference/security.md", "../examples/bridge/README.md"]
 
 PORT = re.compile(r"\b(6380|80\d\d|946[4-9])\b")
 STEP = re.compile(

@@ -1,6 +1,5 @@
 //! sqlx 0.8 with PostgreSQL.
 
-// docs: begin
 use anyhow::Result;
 use outbox_schema::{EnqueueOutcome, EnqueueStatement, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
@@ -23,4 +22,3 @@ pub async fn once(tx: &mut Transaction<'_, Postgres>, consumer: &str, event_id: 
     let result = sqlx::query(statement.sql()).bind(statement.parameter()).execute(&mut **tx).await?;
     Ok(statement.outcome(result.rows_affected()))
 }
-// docs: end

@@ -1,6 +1,5 @@
-//! Applies each event once on MySQL. `docs/rust.md` shows this code.
+//! Applies each event once on MySQL. `docs/rust.md` links to this code.
 
-// docs: begin
 use processed_events::{EventMeta, ProcessedEvents, once};
 use sqlx::MySqlPool;
 
@@ -24,4 +23,3 @@ pub(crate) async fn create_invoice(pool: &MySqlPool, meta: &EventMeta, body: &[u
     }
     Ok(tx.commit().await?)
 }
-// docs: end

@@ -1,6 +1,5 @@
-//! Writes an order and its event in one transaction on MySQL. `docs/rust.md` shows this code.
+//! Writes an order and its event in one transaction on MySQL. `docs/rust.md` links to this code.
 
-// docs: begin
 use outbox_schema::{NewEvent, enqueue};
 use sqlx::MySqlPool;
 
@@ -13,4 +12,3 @@ pub(crate) async fn place_order(pool: &MySqlPool, id: &str, total_cents: i64) ->
     enqueue(&mut tx, NewEvent::new("Order", id).event_type("OrderCreated").json(&payload)?).await?;
     Ok(tx.commit().await?)
 }
-// docs: end
