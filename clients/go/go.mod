@@ -1,0 +1,3 @@
+module outbox.invalid/clients/go
+
+go 1.27

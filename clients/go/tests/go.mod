@@ -1,0 +1,20 @@
+// These tests have their own module, so that the package does not depend on any driver.
+module outbox.invalid/clients/go/tests
+
+go 1.27
+
+require (
+	github.com/jackc/pgx/v5 v5.14.1
+	github.com/mattn/go-sqlite3 v1.14.58
+	outbox.invalid/clients/go v0.0.0
+)
+
+require (
+	github.com/jackc/pgpassfile v1.0.0 // indirect
+	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
+)
+
+replace outbox.invalid/clients/go => ../
