@@ -1,0 +1,3 @@
+package com.example.shop;
+
+record OrderPlaced(long orderId, long cents) {}
