@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
@@ -44,7 +45,8 @@ class OutboxTest {
   @Test
   void rollbackUndoesEventsAndProcessedIdsWithJpaAndJdbc() {
     var jdbcTransaction = new TransactionTemplate(new JdbcTransactionManager(dataSource));
-    for (var transaction : new TransactionTemplate[] {jpaTransaction, jdbcTransaction}) {
+    // Each round shows that the previous one has left nothing behind.
+    for (var transaction : List.of(jpaTransaction, jdbcTransaction, jpaTransaction)) {
       transaction.executeWithoutResult(
           status -> {
             status.setRollbackOnly();
