@@ -46,5 +46,7 @@ java -jar target/shop.jar --spring.main.web-application-type=none    # keeps run
 """
 
 
-def test_the_spring_example_applies_an_event_once_and_runs_a_job(tmp_path, start):
+def test_the_spring_example_applies_an_event_once_and_runs_a_job(tmp_path, start, monkeypatch):
+    # Maven fetches its plugins, compiles and runs the tests in a single step.
+    monkeypatch.setattr("processes.TIMEOUT", 300)
     run_example(SETUP + first_example(EXAMPLE / "README.md") + CHECKS, tmp_path, start)
