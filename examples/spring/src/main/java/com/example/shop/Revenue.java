@@ -19,9 +19,10 @@ class Revenue {
   // docs: begin
   @Transactional
   void add(String eventId, OrderPlaced event) {
-    if (processed.once("revenue", eventId)) {
-      jdbc.sql("UPDATE revenue SET cents = cents + ?").param(event.cents()).update();
-    }
+    processed.once(
+        "revenue",
+        eventId,
+        () -> jdbc.sql("UPDATE revenue SET cents = cents + ?").param(event.cents()).update());
   }
   // docs: end
 }

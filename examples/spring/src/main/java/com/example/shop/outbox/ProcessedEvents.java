@@ -3,10 +3,19 @@ package com.example.shop.outbox;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import org.springframework.stereotype.Component;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Deduplicates received events with the table {@code processed_events}. */
 @Component
 public class ProcessedEvents {
+  /** The writes that apply an event. */
+  @FunctionalInterface
+  public interface Effect<E extends Exception> {
+    /** Runs in the transaction that records the event. */
+    void apply() throws E;
+  }
+
   private static final Pattern CONSUMER = Pattern.compile("[A-Za-z0-9_.-]{1,63}");
 
   // As in the other clients, a stored id without a consumer's name counts for every consumer.
@@ -25,13 +34,15 @@ public class ProcessedEvents {
   }
 
   /**
-   * Records an event in the current transaction, and returns whether it is new to the consumer.
-   * Apply a new event in the same transaction.
+   * Records an event in the current transaction, and applies it if it is new to the consumer. If
+   * the effect fails, the transaction cannot commit.
    *
    * @param consumer a name such as {@code billing}; never change it, or every event is new again
    * @param eventId the id as you received it, or {@code STORE:ID} if the relay names its store
+   * @return whether the event was new
    */
-  public boolean once(String consumer, String eventId) {
+  public <E extends Exception> boolean once(String consumer, String eventId, Effect<E> effect)
+      throws E {
     if (!CONSUMER.matcher(consumer).matches()) {
       throw new IllegalArgumentException(
           "invalid consumer name '" + consumer + "'; use 1 to 63 ASCII letters, digits and _.-");
@@ -40,9 +51,26 @@ public class ProcessedEvents {
       throw new IllegalArgumentException(
           "cannot deduplicate an event without an id; pass the value of its id header");
     }
-    return transaction
-            .require("record the event " + eventId)
-            .update(INSERT, consumer + "/" + eventId, eventId)
-        == 1;
+    var jdbc = transaction.require("record the event " + eventId);
+    if (jdbc.update(INSERT, consumer + "/" + eventId, eventId) == 0) {
+      return false;
+    }
+    try {
+      effect.apply();
+      return true;
+    } catch (Throwable failure) {
+      // Spring commits after a checked or caught exception, and the event would count as applied.
+      TransactionSynchronizationManager.registerSynchronization(new Veto(eventId, failure));
+      throw failure;
+    }
+  }
+
+  private record Veto(String eventId, Throwable failure) implements TransactionSynchronization {
+    @Override
+    public void beforeCommit(boolean isReadOnly) {
+      // After an UnexpectedRollbackException, Spring would assume that it has already rolled back.
+      throw new IllegalStateException(
+          "cannot commit, because applying the event " + eventId + " has failed", failure);
+    }
   }
 }

@@ -3,6 +3,7 @@ package com.example.shop.outbox;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.function.Consumer;
@@ -13,6 +14,7 @@ import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.jdbc.core.simple.JdbcClient;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -51,8 +53,24 @@ class OutboxTest {
           status -> {
             status.setRollbackOnly();
             assertThat(outbox.enqueue(job().idempotencyKey("key"))).isPresent();
-            assertThat(processed.once("test", "an-id")).isTrue();
+            assertThat(processed.once("test", "an-id", () -> {})).isTrue();
           });
+    }
+  }
+
+  @Test
+  void anEventWhoseEffectFailsStaysNewEvenIfTheExceptionIsCaught() {
+    var failure = new IOException("checked");
+    ProcessedEvents.Effect<IOException> effect =
+        () -> {
+          throw failure;
+        };
+    Consumer<TransactionStatus> consume =
+        _ -> assertThatThrownBy(() -> processed.once("test", "fails", effect)).isSameAs(failure);
+    var jdbcTransaction = new TransactionTemplate(new JdbcTransactionManager(dataSource));
+    // Each round shows that the previous one has not recorded the event.
+    for (var transaction : List.of(jpaTransaction, jdbcTransaction, jpaTransaction)) {
+      assertThatThrownBy(() -> transaction.executeWithoutResult(consume)).hasCause(failure);
     }
   }
 
@@ -118,18 +136,21 @@ class OutboxTest {
   }
 
   private static void assertDeduplicates(ProcessedEvents processed, JdbcClient jdbc) {
-    assertThat(processed.once("billing", "an-id")).isTrue();
-    assertThat(processed.once("billing", "an-id")).isFalse();
-    assertThat(processed.once("search", "an-id")).isTrue();
+    assertThat(processed.once("billing", "an-id", () -> {})).isTrue();
+    assertThat(processed.once("billing", "an-id", () -> {})).isFalse();
+    assertThat(processed.once("search", "an-id", () -> {})).isTrue();
     jdbc.sql("INSERT INTO processed_events (event_id) VALUES ('unnamed')").update();
-    assertThat(processed.once("billing", "unnamed")).isFalse();
-    assertThatThrownBy(() -> processed.once("billing", "")).hasMessageContaining("without an id");
-    assertThatThrownBy(() -> processed.once("a/b", "an-id")).hasMessageContaining("consumer name");
+    assertThat(processed.once("billing", "unnamed", () -> {})).isFalse();
+    assertThatThrownBy(() -> processed.once("billing", "", () -> {}))
+        .hasMessageContaining("without an id");
+    assertThatThrownBy(() -> processed.once("a/b", "an-id", () -> {}))
+        .hasMessageContaining("consumer name");
   }
 
   private void assertWritesFail(String cause) {
     assertThatThrownBy(() -> outbox.enqueue(job())).hasMessageContaining(cause);
-    assertThatThrownBy(() -> processed.once("test", "an-id")).hasMessageContaining(cause);
+    assertThatThrownBy(() -> processed.once("test", "an-id", () -> {}))
+        .hasMessageContaining(cause);
   }
 
   private static Message job() {
