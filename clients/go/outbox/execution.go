@@ -81,36 +81,36 @@ func (r *runner) execute(ctx context.Context, job *Job, group *sync.WaitGroup, l
 		ctx, cancel = context.WithTimeoutCause(ctx, r.Timeout, timeoutError{r.Timeout})
 		defer cancel()
 	}
-	result := make(chan error, 1)
+	result := make(chan report, 1)
 	group.Go(func() {
-		err := errors.New("the handler called runtime.Goexit")
+		outcome := nack("the handler called runtime.Goexit")
 		defer func() {
 			if value := recover(); value != nil {
-				err = panicError{value, debug.Stack()}
+				// The relay stores the text after a form feed only in the job's history.
+				outcome = nack(fmt.Sprintf("panic: %s\f%.8000s", shorten(value), debug.Stack()))
 			}
-			result <- err
+			result <- outcome
 		}()
 		if handler := r.Handlers[job.Type]; handler != nil {
-			err = handler(ctx, job)
+			outcome = outcomeOf(handler(ctx, job))
 		} else {
 			// Another version of the worker may have the handler, so this is not permanent.
-			err = fmt.Errorf("no handler for job type %q; add one to Worker.Handlers", job.Type)
+			outcome = nack(fmt.Sprintf("no handler for job type %q; add one to Worker.Handlers", job.Type))
 		}
 	})
 
-	var err error
+	outcome := requeue
 	select {
-	case err = <-result:
+	case outcome = <-result:
 	case <-ctx.Done():
 		log.Warn("stopping a job", "cause", context.Cause(ctx))
 		select {
-		case err = <-result:
+		case outcome = <-result:
 		case <-time.After(stopTimeout):
 			log.Warn("cannot stop a job; make its handler return when its context ends")
-			err = ctx.Err()
 		}
 	}
-	return outcomeOf(job, err, context.Cause(ctx))
+	return finalOutcome(job, outcome, context.Cause(ctx))
 }
 
 // record repeats the report until the relay has taken it. The relay never applies an outcome twice.

@@ -40,38 +40,33 @@ type timeoutError struct{ timeout time.Duration }
 
 func (e timeoutError) Error() string { return fmt.Sprintf("timed out after %v", e.timeout) }
 
-type panicError struct {
-	value any
-	stack []byte
-}
-
-func (e panicError) Error() string { return fmt.Sprint("panic: ", e.value) }
-
-// outcomeOf takes the handler's result, and the reason why the handler was told to stop, if it was.
-func outcomeOf(job *Job, err, stopCause error) report {
-	_, hasTimedOut := stopCause.(timeoutError)
-	switch {
-	case hasTimedOut:
-		return nack(stopCause.Error())
-	case err == nil && job.hasTriedAck.Load():
-		return ackedInTx
-	case err == nil:
+// outcomeOf returns the report for a handler's result. It calls the methods of err, which can panic.
+func outcomeOf(err error) report {
+	if err == nil {
 		return ack
-	case stopCause == errShutdown:
-		return snooze(0, errShutdown.Error())
-	case stopCause != nil:
-		return requeue // The error is probably a result of the stop, so it does not use up an attempt.
 	}
 	if request, ok := errors.AsType[snoozeError](err); ok {
 		outcome := snooze(request.delay, shorten(request.reason))
 		outcome.ResetLost = true // This run shows that the job does not crash its worker.
 		return outcome
 	}
-	if panicked, ok := err.(panicError); ok {
-		// The relay stores the text after a form feed only in the job's history.
-		return nack(fmt.Sprintf("%s\f%.8000s", shorten(err), panicked.stack))
-	}
 	outcome := nack(shorten(err))
 	_, outcome.Permanent = errors.AsType[permanentError](err)
 	return outcome
+}
+
+// finalOutcome also considers the reason why the handler was told to stop, if it was.
+func finalOutcome(job *Job, outcome report, stopCause error) report {
+	_, hasTimedOut := stopCause.(timeoutError)
+	switch {
+	case hasTimedOut:
+		return nack(stopCause.Error())
+	case outcome == ack && job.hasTriedAck.Load():
+		return ackedInTx
+	case outcome == ack || stopCause == nil:
+		return outcome
+	case stopCause == errShutdown:
+		return snooze(0, errShutdown.Error())
+	}
+	return requeue // The error is probably a result of the stop, so it does not use up an attempt.
 }

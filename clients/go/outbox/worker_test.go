@@ -3,7 +3,10 @@ package outbox
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
+	"os"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -29,6 +32,15 @@ func TestAnInvalidWorkerFailsWithoutShowingASecret(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("the error is %v, want %q", err, test.want)
 		}
+	}
+}
+
+func TestAnErrorWhoseMethodsPanicFailsOnlyItsJob(t *testing.T) {
+	typedNil := func(context.Context, *Job) error { return (*os.PathError)(nil) }
+	r := runner{Worker: Worker{Handlers: map[string]Handler{"a": typedNil}}}
+	outcome := r.execute(t.Context(), &Job{Type: "a"}, new(sync.WaitGroup), slog.Default())
+	if outcome.action != "nack" || !strings.HasPrefix(*outcome.Error, "panic: ") {
+		t.Errorf("the outcome is %+v, want a nack for the panic", outcome)
 	}
 }
 
