@@ -34,8 +34,8 @@ class WriteInvoice implements JobHandler {
   @Transactional
   public void handle(Job job) {
     long orderId = job.payload(Payload.class).orderId();
-    jdbc.sql("INSERT INTO invoices (order_id) VALUES (?)").param(orderId).update();
-    outbox.ack(job);
+    outbox.complete(
+        job, () -> jdbc.sql("INSERT INTO invoices (order_id) VALUES (?)").param(orderId).update());
   }
 }
 // docs: end

@@ -5,6 +5,7 @@ import java.sql.SQLException;
 import javax.sql.DataSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Gives access to a database only inside the transaction that Spring has opened on it. */
@@ -37,6 +38,19 @@ final class CurrentTransaction {
     return jdbc;
   }
 
+  /**
+   * Spring commits after a checked or caught exception. An event would then count as applied, and
+   * a job's retry would repeat the writes that it had already made.
+   */
+  <E extends Exception> void applyOrPreventCommit(Effect<E> effect, String subject) throws E {
+    try {
+      effect.apply();
+    } catch (Throwable failure) {
+      TransactionSynchronizationManager.registerSynchronization(new Veto(subject, failure));
+      throw failure;
+    }
+  }
+
   boolean isSqlite() {
     return "SQLite".equals(jdbc.execute(CurrentTransaction::productName));
   }
@@ -47,5 +61,14 @@ final class CurrentTransaction {
 
   private static RuntimeException failure(String action, String cause) {
     return new IllegalTransactionStateException("cannot " + action + ": " + cause);
+  }
+
+  private record Veto(String subject, Throwable failure) implements TransactionSynchronization {
+    @Override
+    public void beforeCommit(boolean isReadOnly) {
+      // After an UnexpectedRollbackException, Spring would assume that it has already rolled back.
+      throw new IllegalStateException(
+          "cannot commit, because " + subject + " has failed: " + failure, failure);
+    }
   }
 }

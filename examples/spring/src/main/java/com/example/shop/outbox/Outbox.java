@@ -56,13 +56,23 @@ public class Outbox {
   }
 
   /**
-   * Completes a job in the current transaction, so that its writes take effect exactly once.
+   * Applies a job's writes and completes the job in the current transaction, so that the writes
+   * take effect exactly once. If either step fails, the transaction cannot commit.
    *
    * <p>Call it last. If another worker may have taken over the job, it throws an exception that
-   * contains {@code outbox_lease_lost}. Let that exception roll the transaction back.
+   * contains {@code outbox_lease_lost}.
    */
-  public void ack(Job job) {
-    JdbcTemplate jdbc = transaction.require("ack the job " + job.id());
+  public <E extends Exception> void complete(Job job, Effect<E> effect) throws E {
+    JdbcTemplate jdbc = transaction.require("complete the job " + job.id());
+    transaction.applyOrPreventCommit(
+        () -> {
+          effect.apply();
+          ack(job, jdbc);
+        },
+        "the job " + job.id());
+  }
+
+  private void ack(Job job, JdbcTemplate jdbc) {
     job.ackWith(
         token -> {
           if (transaction.isSqlite()) {

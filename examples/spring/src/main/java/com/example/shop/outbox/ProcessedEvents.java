@@ -3,19 +3,10 @@ package com.example.shop.outbox;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import org.springframework.stereotype.Component;
-import org.springframework.transaction.support.TransactionSynchronization;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Deduplicates received events with the table {@code processed_events}. */
 @Component
 public class ProcessedEvents {
-  /** The writes that apply an event. */
-  @FunctionalInterface
-  public interface Effect<E extends Exception> {
-    /** Runs in the transaction that records the event. */
-    void apply() throws E;
-  }
-
   private static final Pattern CONSUMER = Pattern.compile("[A-Za-z0-9_.-]{1,63}");
 
   // As in the other clients, a stored id without a consumer's name counts for every consumer.
@@ -55,22 +46,7 @@ public class ProcessedEvents {
     if (jdbc.update(INSERT, consumer + "/" + eventId, eventId) == 0) {
       return false;
     }
-    try {
-      effect.apply();
-      return true;
-    } catch (Throwable failure) {
-      // Spring commits after a checked or caught exception, and the event would count as applied.
-      TransactionSynchronizationManager.registerSynchronization(new Veto(eventId, failure));
-      throw failure;
-    }
-  }
-
-  private record Veto(String eventId, Throwable failure) implements TransactionSynchronization {
-    @Override
-    public void beforeCommit(boolean isReadOnly) {
-      // After an UnexpectedRollbackException, Spring would assume that it has already rolled back.
-      throw new IllegalStateException(
-          "cannot commit, because applying the event " + eventId + " has failed", failure);
-    }
+    transaction.applyOrPreventCommit(effect, "the event " + eventId);
+    return true;
   }
 }

@@ -19,11 +19,13 @@ import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
+import tools.jackson.databind.json.JsonMapper;
 
 @SpringBootTest(properties = {"outbox.worker.enabled=false", "events.token=test"})
 class OutboxTest {
   @Autowired Outbox outbox;
   @Autowired ProcessedEvents processed;
+  @Autowired JobHandler handler;
   @Autowired DataSource dataSource;
   @Autowired JdbcClient jdbc;
   @Autowired TransactionTemplate jpaTransaction;
@@ -61,7 +63,7 @@ class OutboxTest {
   @Test
   void anEventWhoseEffectFailsStaysNewEvenIfTheExceptionIsCaught() {
     var failure = new IOException("checked");
-    ProcessedEvents.Effect<IOException> effect =
+    Effect<IOException> effect =
         () -> {
           throw failure;
         };
@@ -71,6 +73,22 @@ class OutboxTest {
     // Each round shows that the previous one has not recorded the event.
     for (var transaction : List.of(jpaTransaction, jdbcTransaction, jpaTransaction)) {
       assertThatThrownBy(() -> transaction.executeWithoutResult(consume)).hasCause(failure);
+    }
+  }
+
+  @Test
+  void theWritesOfAnInterruptedJobAreRolledBackEvenIfTheExceptionIsCaught() {
+    var failure = new InterruptedException();
+    Effect<InterruptedException> effect =
+        () -> {
+          assertThat(outbox.enqueue(job().idempotencyKey("interrupted"))).isPresent();
+          throw failure;
+        };
+    Job job = Job.forTest(handler, "{}", JsonMapper.shared());
+    Consumer<TransactionStatus> run =
+        _ -> assertThatThrownBy(() -> outbox.complete(job, effect)).isSameAs(failure);
+    for (int attempt = 1; attempt <= 2; attempt++) {
+      assertThatThrownBy(() -> jpaTransaction.executeWithoutResult(run)).hasCause(failure);
     }
   }
 

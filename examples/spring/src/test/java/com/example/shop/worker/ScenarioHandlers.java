@@ -113,9 +113,8 @@ record ScenarioHandlers(JsonNode database) {
     new TransactionTemplate(new JdbcTransactionManager(dataSource))
         .executeWithoutResult(
             transaction -> {
-              outbox.enqueue(Message.job("copies", "copy", payload));
               try {
-                outbox.ack(job);
+                outbox.complete(job, () -> outbox.enqueue(Message.job("copies", "copy", payload)));
               } catch (DataAccessException e) {
                 IO.println("ack failed: " + e.getMostSpecificCause());
                 throw e;
