@@ -38,7 +38,7 @@ public final class Job {
     this.json = json;
   }
 
-  /** Creates the first attempt of a job for a test. {@link Outbox#ack} writes nothing for it. */
+  /** Creates the first attempt of a job for a test. {@link Outbox#complete} writes no ack. */
   public static Job forTest(JobHandler handler, String payloadJson, JsonMapper json) {
     String id = UUID.randomUUID().toString();
     var fields =
