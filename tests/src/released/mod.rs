@@ -13,8 +13,8 @@ use crate::fixture::{Database, Engine};
 use crate::postgres::{psql, shared};
 
 /// The folders of the saved databases, oldest first.
-pub const RELEASES: [&str; 7] =
-    ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13", "d180041f", "c840a1a1", "477eae71"];
+pub const RELEASES: [&str; 8] =
+    ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13", "d180041f", "c840a1a1", "477eae71", "df1cebfa"];
 
 /// At this age of a database, the leases of its events and jobs have not expired yet.
 pub const LEASES_HELD: Duration = Duration::from_mins(1);
@@ -24,6 +24,11 @@ pub const LEASES_EXPIRED: Duration = Duration::from_hours(2);
 /// Returns the index of `release` in [`RELEASES`].
 pub fn position(release: &str) -> usize {
     RELEASES.iter().take_while(|other| **other != release).count()
+}
+
+/// Returns `first` and every later release.
+pub fn releases_since(first: &str) -> impl Iterator<Item = &'static str> + use<> {
+    RELEASES.into_iter().skip(position(first))
 }
 
 /// Returns the path of a file in a folder of `tests/released/`.

@@ -1,5 +1,6 @@
 //! Upgrades a store together with a source that the same release was reading. Only the `outbox` binary touches them.
 
+use std::fmt::Write;
 use std::fs::read_to_string;
 
 use anyhow::{Context, Result, ensure};
@@ -16,11 +17,14 @@ use crate::process::poll_interval;
 const UNFINISHED: &str = "event_type NOT IN ('source-delivered', 'fanned-out')";
 const UNFINISHED_ROWS: i64 = 9;
 
+/// The schema of the saved PostgreSQL sources.
+pub const POSTGRES_TENANT: &str = "tenant_globex";
+
 /// A saved source, whose tokens match one of the saved stores.
 #[derive(Clone, Copy, Debug)]
 pub struct SavedSource {
     pub release: &'static str,
-    /// The source's engine, `mysql` or `sqlite`. The names of its queues start with it.
+    /// The source's engine, `mysql`, `postgres` or `sqlite`. The names of its queues start with it.
     pub name: &'static str,
     pub store: Engine,
 }
@@ -34,8 +38,13 @@ impl SavedSource {
 
     /// Returns the statements that restore the source, and end the lease of its killed reader.
     pub fn script(self) -> Result<String> {
-        // This time is in the past both as a date on MySQL and as seconds on SQLite.
-        Ok(self.read("sql")? + "UPDATE outbox_reader SET lease_until = 20000101")
+        let mut script = self.read("sql")?;
+        if self.name == "postgres" {
+            // The saved transaction ids belong to another server, so they could be in this server's future.
+            write!(script, "SET search_path = {POSTGRES_TENANT}; UPDATE outbox_tasks SET xid = DEFAULT;")?;
+        }
+        // This time is in the past both as a date on a server and as seconds on SQLite.
+        Ok(script + "UPDATE outbox_reader SET lease_until = '20000101'")
     }
 
     /// Upgrades the store and the restored source at `url`. Checks that a relay delivers what the release would have, and empties
@@ -47,10 +56,12 @@ impl SavedSource {
     ) -> Result<()> {
         let (name, directory) = (self.name, TempDir::new()?);
         let file = directory.path().join("events");
+        let schema = if name == "postgres" { r#"schema = "tenant_*""# } else { "" };
         let config = format!(
             r#"
 [source]
 url = "{url}"
+{schema}
 
 [queues]
 {name}-events = {{ sink = "s", lease = "3h", publish_timeout = "1h", on_failed = "block" }}

@@ -63,12 +63,32 @@ pub(super) const ROUTED_QUEUES: [&str; 4] = ["customers", "invoices", "orders", 
 pub(super) const LATER_JOB_QUEUES: [&str; 5] = ["bulk", "exports", "receipts", "reports", "search"];
 
 /// The job queues that later releases added. Each test configures those that it needs.
-pub(super) const UNCONFIGURED_JOB_QUEUES: [&str; 8] =
-    ["ages", "capped", "interrupted", "ordering-off", "ordering-on", "rounds", "slowed", "unlimited"];
+pub(super) const UNCONFIGURED_JOB_QUEUES: [&str; 11] = [
+    "ages",
+    "blocked",
+    "capped",
+    "interrupted",
+    "offset",
+    "ordering-off",
+    "ordering-on",
+    "rescheduled",
+    "rounds",
+    "slowed",
+    "unlimited",
+];
 
 /// The queues of the events from the saved sources.
-pub(super) const SOURCE_QUEUES: [&str; 6] =
-    ["mysql-events", "mysql-fan-out", "mysql-paused", "sqlite-events", "sqlite-fan-out", "sqlite-paused"];
+pub(super) const SOURCE_QUEUES: [&str; 9] = [
+    "mysql-events",
+    "mysql-fan-out",
+    "mysql-paused",
+    "postgres-events",
+    "postgres-fan-out",
+    "postgres-paused",
+    "sqlite-events",
+    "sqlite-fan-out",
+    "sqlite-paused",
+];
 
 /// A release whose databases have [`JOB_QUEUES`] and an adopted table, and the numbers of its recorded actions.
 #[derive(Clone, Copy)]
@@ -81,12 +101,13 @@ pub(super) struct JobRelease {
     pub(super) replay: &'static str,
 }
 
-pub(super) const JOB_RELEASES: [JobRelease; 5] = [
+pub(super) const JOB_RELEASES: [JobRelease; 6] = [
     JobRelease { name: "722e7b8", discard: "8", cancels: ["9", "10"], replay: "12" },
     JobRelease { name: "5e9f2d13", discard: "17", cancels: ["18", "19"], replay: "21" },
     JobRelease { name: "d180041f", discard: "27", cancels: ["28", "29"], replay: "31" },
     JobRelease { name: "c840a1a1", discard: "28", cancels: ["29", "30"], replay: "32" },
     JobRelease { name: "477eae71", discard: "28", cancels: ["29", "30"], replay: "32" },
+    JobRelease { name: "df1cebfa", discard: "28", cancels: ["29", "30"], replay: "32" },
 ];
 
 pub(super) const LATEST: JobRelease = JOB_RELEASES[JOB_RELEASES.len() - 1];
@@ -96,7 +117,7 @@ pub(super) const JOB_QUEUES: [&str; 7] =
     ["cron", "limited", "lost", "mail", "ranked", "scripts", "unstarted"];
 
 /// The data that an upgrade must preserve. Each entry is a query without its `SELECT` keyword.
-const PRESERVED: [&str; 31] = [
+const PRESERVED: [&str; 35] = [
     "seq, id, queue, aggregate_type, aggregate_id, event_type, CAST(payload AS TEXT) AS payload, payload_bytes, content_type, \
      CAST(headers AS TEXT) AS headers, destination, CAST(status AS TEXT) AS status, retry_count, max_retries, lost_count, \
      priority, last_error, receipt, created_at, settled_at, failed_at FROM outbox_tasks",
@@ -131,10 +152,14 @@ const PRESERVED: [&str; 31] = [
     "seq, kind, queue, first_at, last_at, is_current FROM outbox_ages",
     "queue, override_max_in_flight, override_rate_count, override_rate_seconds, override_by, override_at, configured_max_in_flight, \
      configured_rate_count, configured_rate_seconds, configured_rate_burst FROM outbox_queues",
+    "id_offset FROM outbox_identity",
+    "name, token, seen FROM outbox_sources",
+    "source, seq, inserted_us, event_id, is_delivery FROM outbox_source_rows",
+    "after_seq, awaits_endpoints FROM outbox_source_fan_out",
 ];
 
 /// How many of the first entries of `PRESERVED` apply to each release.
-const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24, 29, 30, 31];
+const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24, 29, 30, 31, 35];
 
 /// Upgrades a copy of a release's database that was last written `age` ago, and checks that no stored row is
 /// lost or changed.

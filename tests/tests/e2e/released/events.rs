@@ -38,7 +38,7 @@ async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Res
 /// After an upgrade, every stored event is delivered unless it was discarded, cancelled or delayed for years.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_stored_by_earlier_releases_are_delivered() -> Result<()> {
-    let left: [usize; RELEASES.len()] = [2, 6, 2, 2, 2, 2, 2];
+    let left: [usize; RELEASES.len()] = [2, 6, 2, 2, 2, 2, 2, 2];
     for (release, left) in RELEASES.into_iter().zip(left) {
         for engine in ENGINES {
             let directory = TempDir::new()?;

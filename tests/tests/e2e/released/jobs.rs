@@ -51,8 +51,7 @@ async fn stored_defaults_become_the_new_ones_and_other_policies_stay() -> Result
         "SELECT queue || ' ' || job_policy FROM outbox_queues WHERE job_policy IS NOT NULL ORDER BY queue";
     for engine in ENGINES {
         let directory = TempDir::new()?;
-        let mut fixture =
-            upgraded(JOB_RELEASES[JOB_RELEASES.len() - 1].name, engine, &directory, LEASES_EXPIRED).await?;
+        let mut fixture = upgraded("477eae71", engine, &directory, LEASES_EXPIRED).await?;
         let before = fixture.texts(POLICIES).await?;
         let queues = Vec::from_iter(before.iter().filter_map(|line| line.split(' ').next()));
         let config = directory.path().join("listed.toml");

@@ -6,6 +6,7 @@ mod databases;
 mod events;
 mod fan_out;
 mod held_rows;
+mod id_offset;
 mod interfaces;
 mod jobs;
 mod json;
@@ -18,17 +19,18 @@ mod routes;
 mod schedules;
 mod schemas;
 mod sources;
+mod waiting_jobs;
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::fixture::Engine;
-use outbox_tests::released::{RELEASES, position, released};
+use outbox_tests::released::{released, releases_since};
 use serde_json::Value;
 
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];
 
 /// Returns each engine with `first` and with every later release.
 fn databases_since(first: &str) -> impl Iterator<Item = (&'static str, Engine)> {
-    RELEASES.into_iter().skip(position(first)).flat_map(|release| ENGINES.map(|engine| (release, engine)))
+    releases_since(first).flat_map(|release| ENGINES.map(|engine| (release, engine)))
 }
 
 /// Returns the lines of a list in `tests/released/interfaces/`.

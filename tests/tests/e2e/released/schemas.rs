@@ -10,8 +10,8 @@ use outbox_tests::postgres::{Options, psql, shared};
 use outbox_tests::released::{RELEASES, released, restore};
 use tempfile::TempDir;
 
-/// Helpers of the last release whose parameters have changed since. A call that is running during the upgrade
-/// may still need them, so the next release drops them.
+/// Helpers of 0.1.4 whose parameters have changed since. No migration drops them yet, because a call that is running
+/// during the upgrade may still need them.
 const REPLACED_HELPERS: [&str; 2] = [
     "outbox_merge_jobs_v1(text, tid[], boolean)",
     "outbox_take_jobs_skip_locked_v1(text, boolean, integer, bigint, bigint, xid8[])",
@@ -102,7 +102,7 @@ async fn on_postgres_an_upgrade_gives_the_objects_owners_and_grants_of_a_new_ins
         psql(&url, &format!("{allow_owner} set role {owner};\n{dump}\n{allow_relay}"))?;
         migrate(&url)?;
         assert_eq!(public_functions(&url).await?, PUBLIC_FUNCTIONS, "{release}");
-        let if_exists = if RELEASES.last() == Some(&release) { "" } else { "if exists" };
+        let if_exists = if release == "477eae71" { "" } else { "if exists" };
         psql(&url, &format!("drop function {if_exists} {}", REPLACED_HELPERS.join(", ")))?;
         check_same_objects(release, &postgres_objects(&url)?, &new)?;
     }

@@ -3,4 +3,5 @@
 mod commands;
 mod faults;
 mod privileges;
+mod released;
 mod stalls;
