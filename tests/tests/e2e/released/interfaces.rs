@@ -95,6 +95,8 @@ fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
     // different setting from the one under test, so that the section appears.
     let other_setting = match key.rsplit_once('.') {
         Some(("source", "poll_interval")) => "source.url=sqlite://app.db",
+        Some(("source", "discovery_database")) => "source.url=postgres://u@h/tenant_*",
+        Some(("source", "schema")) => "source.url=postgres://u@h/d",
         Some(("store.postgres", "schema")) => "store.postgres.pooler=none",
         Some(("store.postgres", _)) => "store.postgres.schema=public",
         Some(("store.sqlite", "synchronous")) => "store.sqlite.busy_timeout=5s",

@@ -32,7 +32,10 @@ fn invocations(command: &str) -> Vec<String> {
         ["why", "KEY"] => return vec!["why Account/running".to_owned()],
         [_, "ID", ..] => return SHOWN_EVENTS.map(|id| command.replace("ID", id)).into(),
         ["cancel"] => "--type keyed-running",
-        ["backlog" | "retry", ..] => "--queue mail",
+        ["backlog"] => {
+            return ["mail", "sqlite-paused"].map(|queue| format!("backlog --queue {queue}")).into();
+        }
+        ["retry", ..] => "--queue mail",
         ["move", ..] => "--type none --to default",
         ["cancel" | "release" | "replay" | "retry-now", ..]
         | ["failed", "retry" | "discard" | "restore", ..] => "--type none",
@@ -42,6 +45,7 @@ fn invocations(command: &str) -> Vec<String> {
         ["adopt", ..] => "app_outbox --preset textbook",
         ["advance-seq"] => "--by 1",
         ["forget"] => "unused",
+        ["forget", "--tenant"] => "gone {tenants}",
         ["limit"] => "capped",
         ["migrate", "status"] => "{tenants}",
         ["pause" | "resume"] => "default",
@@ -89,6 +93,9 @@ async fn prepare(fixture: &mut Fixture, engine: Engine, command: &str) -> Result
     let statement = match command {
         "actions resume" => "UPDATE outbox_actions SET interval_us = NULL",
         "forget" => "INSERT INTO outbox_queues (queue) VALUES ('unused')",
+        "forget --tenant" => {
+            "INSERT INTO outbox_sources (name, token, seen, batch) VALUES ('gone', 1, 1, '[]')"
+        }
         "migrate status" => {
             File::create(fixture.path("tenant-acme.db"))?;
             return fixture.outbox(&["migrate", "up", &tenants_option(fixture)]).map(drop);
