@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154 # scripts/test sets `tools` and `work`.
 # Functions that compare this checkout with the last release. scripts/test sources this file. See tests/released/README.md.
 
-readonly released=477eae71
+readonly released=df1cebfa
 readonly semver_checks_version=0.51.0
 readonly api_breaks=tests/released/breaks/api.txt examples_patch=tests/released/breaks/examples.patch
 
