@@ -135,8 +135,8 @@ async fn json_output_keeps_its_keys() -> Result<()> {
             }
             let missing = paths.iter().filter(|path| !outputs.iter().any(|output| has_path(output, path)));
             broken.extend(missing.map(|path| format!("{engine:?}: {command} {path}")));
-            // `actions resume` needs the same unfinished action.
-            if command == "actions abort" {
+            // `actions resume` and `why` need the same unfinished action.
+            if matches!(command, "actions abort" | "actions resume") {
                 directory = TempDir::new()?;
                 fixture = upgraded(LATEST.name, engine, &directory, LEASES_HELD).await?;
             }
