@@ -27,7 +27,7 @@ fn start(fixture: &Fixture, program: &Path, command: &str) -> Result<Relay> {
 async fn an_interrupted_move_keeps_its_queues_paused_until_either_release_ends_it() -> Result<()> {
     let (previous, current) = (previous_bin()?, outbox_bin()?);
     on_both_engines(async |engine| {
-        for ending in [(&current, "actions resume 1"), (&previous, "actions abort 1")] {
+        for ending in [(&current, "actions resume 1"), (&previous, "actions abort 1 --allow-reordering")] {
             let mut fixture = Fixture::new(engine, CONFIG.to_owned()).await?;
             fixture.enqueue((0..600).map(|n| NewEvent::new("Order", (n % 10).to_string())).collect()).await?;
             kill_in_second_batch(&mut fixture, &["move", "--queue=default", "--to=aside"]).await?;
