@@ -16,12 +16,12 @@ install_gcc() {
   touch "$1/complete"
 }
 
-# build_with_gcc DIRECTORY MACHINE [CARGO_ARGUMENT]...: builds the relay with its default features.
+# build_with_gcc DIRECTORY MACHINE [CARGO_ARGUMENT]...: builds the relay with its default features, and its own OpenSSL.
 # The sysroot has no zlib, so that is linked statically. pkg-config must not find this machine's libraries.
 build_with_gcc() {
   local prefix=$1/bin/$2-conda-linux-gnu
   CC=$prefix-gcc CXX=$prefix-g++ LIBZ_SYS_STATIC=1 PKG_CONFIG_LIBDIR=/nonexistent PKG_CONFIG_PATH='' \
-    cargo build --locked -p outbox-relay --config "target.$2-unknown-linux-gnu.linker='$prefix-gcc'" "${@:3}"
+    cargo build --locked -p outbox-relay --features kafka-bundled-openssl --config "target.$2-unknown-linux-gnu.linker='$prefix-gcc'" "${@:3}"
 }
 
 # check_portability BINARY: fails if the binary needs anything that a system with the oldest supported glibc may lack.

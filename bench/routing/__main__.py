@@ -71,7 +71,9 @@ def main() -> None:
     benchmarks = ["drain", "isolation", "burst", "backlog", "dead", "hosts", "tenants", "beside"]
     parser.add_argument("benchmark", choices=benchmarks)
     parser.add_argument("engine", choices=["postgres", "sqlite"])
-    parser.add_argument("--relay", type=Path, default="target/release/outbox", help="default: %(default)s")
+    parser.add_argument(
+        "--relay", type=Path, default="target/release-lto/outbox", help="default: %(default)s"
+    )
     parser.add_argument("--other-relay", type=Path, help="a second binary for `drain` or `backlog`")
     parser.add_argument("--runs", type=int, default=1, help="runs of each variant (default: 1)")
     parser.add_argument("--minutes", type=int, default=6, help="the duration of `dead` (default: 6)")
@@ -81,7 +83,9 @@ def main() -> None:
         parser.error("--runs, --minutes and --endpoints must be at least 1")
     for binary in filter(None, (options.relay, options.other_relay)):
         if not binary.is_file():
-            parser.error(f"{binary} does not exist; build it with: cargo build --release -p outbox-relay")
+            parser.error(
+                f"{binary} does not exist; build it with: cargo build --profile release-lto -p outbox-relay"
+            )
     # Each receiver has a listening socket.
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))

@@ -85,7 +85,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.sizing", description=__doc__)
     parser.add_argument("receiver", choices=["redis", "kafka", "worker"])
     parser.add_argument("engine", choices=["postgres", "sqlite"])
-    parser.add_argument("--relay", type=Path, default="target/release/outbox", help="the binary to measure")
+    parser.add_argument(
+        "--relay", type=Path, default="target/release-lto/outbox", help="the binary to measure"
+    )
     options = parser.parse_args()
     with ExitStack() as stack:
         server = stack.enter_context(postgres_server()) if options.engine == "postgres" else None

@@ -549,7 +549,7 @@ fn write_config(
 /// Returns the path of the `outbox` binary, which must be in the same directory as this executable.
 pub(crate) fn binary() -> Result<PathBuf> {
     let path = std::env::current_exe()?.with_file_name("outbox");
-    ensure!(path.exists(), "build the relay first: cargo build --release -p outbox-relay");
+    ensure!(path.exists(), "build the relay first: cargo build --profile release-lto -p outbox-relay");
     Ok(path)
 }
 

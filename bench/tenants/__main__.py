@@ -101,7 +101,9 @@ def create_tenants(server: Server, kind: str) -> tuple[str, Callable[[str], str]
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.tenants", description=__doc__)
     parser.add_argument("kind", choices=["databases", "schemas"])
-    parser.add_argument("--relay", type=Path, default="target/release/outbox", help="the binary to measure")
+    parser.add_argument(
+        "--relay", type=Path, default="target/release-lto/outbox", help="the binary to measure"
+    )
     parser.add_argument("--seconds", type=int, default=30, help="the duration of each measurement")
     options = parser.parse_args()
     with ExitStack() as stack:

@@ -23,8 +23,8 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --locked --release -p outbox-relay --features "${FEATURES}" \
- && cp target/release/outbox /usr/local/bin/outbox
+    cargo build --locked --profile release-lto -p outbox-relay --features "kafka-bundled-openssl ${FEATURES}" \
+ && cp target/release-lto/outbox /usr/local/bin/outbox
 
 FROM debian:${DEBIAN}-slim
 ARG FEATURES
