@@ -1,92 +1,62 @@
 # shellcheck shell=bash
-# Functions that install the servers and clients used by the tests. Other scripts source this file.
+# Functions that install the servers and clients used by the tests. Other scripts source this file, on macOS with Bash 3.2.
 
-readonly postgres13_version=13.23
-readonly mysql_version=8.4.2
-readonly litestream_version=0.5.10
-readonly mdbook_version=0.5.2
-readonly actionlint_version=1.7.12
-readonly postgres18_version=18.6
-readonly go_version=1.27.5
-readonly staticcheck_version=0.8.2
-# Under root the servers run as the user postgres, which must be able to read this directory.
-if [ "$(id -u)" = 0 ]; then tools=/var/cache/outbox-tests; else tools=$PWD/target/test-tools; fi
-client_tools=$tools/client-tools
+readonly postgres13_version=13.23 postgres18_version=18.6 mysql_version=8.4.2
+readonly litestream_version=0.5.10 mdbook_version=0.5.2 actionlint_version=1.7.12
+readonly go_version=1.27.5 staticcheck_version=0.8.2
+# All clones share this directory. Under root the servers run as the user postgres, which must be able to read it.
+if [ "$(id -u)" = 0 ]; then tools=/var/cache/outbox-tests; else tools=${XDG_CACHE_HOME:-$HOME/.cache}/outbox-tests; fi
 
-has_postgres() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || [ -n "${OUTBOX_TEST_POSTGRES_BIN:-}" ]; }
+say() { printf '\n== %s\n' "$*"; }
+die() { printf 'scripts/%s: %s\n' "${0##*/}" "$*" >&2; exit 1; }
 
-install_gate_packages() {
-  local missing=()
-  hash cc c++ make perl 2>/dev/null || missing+=(build-essential)
-  has_postgres || missing+=(postgresql)
-  command -v sqlite3 >/dev/null || missing+=(sqlite3)
-  command -v openssl >/dev/null || missing+=(openssl)
-  command -v python3 >/dev/null || missing+=(python3)
-  apt_install "${missing[@]}"
+# locate_package PACKAGE: prints the path of a file that shows that the Debian package, or its equivalent, is installed.
+locate_package() {
+  case $1 in
+    build-essential) type -P make >/dev/null && type -P c++ ;;
+    postgresql) compgen -G "${OUTBOX_TEST_POSTGRES_BIN:-/usr/lib/postgresql/*/bin}/postgres" ;;
+    # These two packages have the programs, but no system service.
+    mariadb-server-core) type -P mariadbd ;;
+    mariadb-client-core) type -P mariadb ;;
+    rabbitmq-server) compgen -G /usr/lib/rabbitmq/bin/rabbitmq-server ;;
+    faketime) compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' ;;
+    prometheus) type -P promtool ;;
+    chromium-driver) type -P chromedriver ;;
+    golang-go) type -P go ;;
+    maven) type -P mvn ;;
+    php-cli) type -P php ;;
+    php-mysql) compgen -G '/usr/lib/php/*/pdo_mysql.so' ;;
+    php-illuminate-database) compgen -G /usr/share/php/Illuminate/Database/autoload.php ;;
+    libssl-dev) compgen -G /usr/include/openssl/ssl.h ;;
+    libsqlite3-dev) compgen -G /usr/include/sqlite3.h ;;
+    libmariadb-dev) type -P mariadb_config ;;
+    libpq-dev) compgen -G /usr/include/postgresql/libpq-fe.h ;;
+    libclang-dev) compgen -G "${LIBCLANG_PATH:-/usr/lib/llvm*/lib}/libclang.so*" ;;
+    libsasl2-dev) compgen -G /usr/include/sasl/sasl.h ;;
+    libsasl2-modules-gssapi-mit) compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' ;;
+    krb5-kdc) type -P krb5kdc ;;
+    krb5-admin-server) type -P kadmin.local ;;
+    krb5-user) type -P kinit ;;
+    qemu-user-static) type -P qemu-aarch64-static ;;
+    *) type -P "$1" ;;
+  esac
 }
 
-install_integration_packages() {
-  local missing=()
-  command -v pgbouncer >/dev/null || missing+=(pgbouncer)
-  # These two packages have the programs, but no system service.
-  [ -x /usr/sbin/mariadbd ] || missing+=(mariadb-server-core)
-  command -v mariadb >/dev/null || missing+=(mariadb-client-core)
-  command -v zsh >/dev/null || missing+=(zsh)
-  command -v fish >/dev/null || missing+=(fish)
-  command -v pkg-config >/dev/null || missing+=(pkg-config)
-  pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
-  command -v shellcheck >/dev/null || missing+=(shellcheck)
-  # The feature sqlite-unbundled makes its bindings from the system's header, which takes minutes.
-  if [ -n "${OUTBOX_TEST_LONG:-}" ]; then
-    command -v cmake >/dev/null || missing+=(cmake)
-    [ -e /usr/include/postgresql/libpq-fe.h ] || missing+=(libpq-dev)
-    local program
-    for program in buildah debootstrap jq; do command -v $program >/dev/null || missing+=("$program"); done
-    # Kafka's login by Kerberos, and a realm to log in to.
-    [ -e /usr/include/sasl/sasl.h ] || missing+=(libsasl2-dev)
-    compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || missing+=(libsasl2-modules-gssapi-mit)
-    command -v krb5kdc >/dev/null || missing+=(krb5-kdc)
-    command -v kadmin.local >/dev/null || missing+=(krb5-admin-server)
-    command -v kinit >/dev/null || missing+=(krb5-user)
-    compgen -G '/usr/lib/llvm*/lib/libclang.so*' >/dev/null || [ -n "${LIBCLANG_PATH:-}" ] || missing+=(libclang-dev)
-  fi
-  [ -e /usr/include/sqlite3.h ] || missing+=(libsqlite3-dev)
-  command -v redis-server >/dev/null || missing+=(redis-server)
-  command -v nats-server >/dev/null || missing+=(nats-server)
-  [ -x /usr/lib/rabbitmq/bin/rabbitmq-server ] || missing+=(rabbitmq-server)
-  compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || missing+=(faketime)
-  command -v promtool >/dev/null || missing+=(prometheus)
-  command -v chromedriver >/dev/null || missing+=(chromium chromium-driver)
-  command -v go >/dev/null || missing+=(golang-go)
-  command -v mvn >/dev/null || missing+=(maven)
-  [ -e /usr/share/php/Illuminate/Database/autoload.php ] || missing+=(php-illuminate-database)
-  php -r 'exit(extension_loaded("pdo_mysql") ? 0 : 1);' 2>/dev/null || missing+=(php-cli php-mysql)
-  apt_install "${missing[@]}"
-}
-
-install_client_packages() {
-  local missing=()
-  hash cc c++ make 2>/dev/null || missing+=(build-essential)
-  has_postgres || missing+=(postgresql)
-  [ -x /usr/sbin/mariadbd ] || missing+=(mariadb-server-core)
-  command -v mariadb >/dev/null || missing+=(mariadb-client-core)
-  command -v openssl >/dev/null || missing+=(openssl)
-  command -v go >/dev/null || missing+=(golang-go)
-  command -v mvn >/dev/null || missing+=(maven)
-  [ -e /usr/include/sqlite3.h ] || missing+=(libsqlite3-dev)
-  apt_install "${missing[@]}"
+# require_packages PACKAGE...: installs those that are missing.
+require_packages() {
+  local package missing=()
+  for package in $(printf '%s\n' "$@" | sort -u); do locate_package "$package" >/dev/null || missing+=("$package"); done
+  [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
 }
 
 apt_install() {
-  local missing=("$@")
-  [ ${#missing[@]} -gt 0 ] || return 0
   if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-    die "missing: ${missing[*]}. Install them, on Debian and Ubuntu: sudo apt-get install ${missing[*]}"
+    die "missing: $*. Install them, on Debian and Ubuntu: sudo apt-get install $*"
   fi
-  say "installing ${missing[*]}"
+  say "installing $*"
   apt-get update -q
   # Servers that packages bring are not to start by themselves: the tests start their own.
-  RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "${missing[@]}"
+  RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$@"
 }
 
 install_toolchain() {
@@ -101,310 +71,181 @@ install_toolchain() {
   rustup toolchain install "$channel" --profile minimal --component clippy,rustfmt
 }
 
-# The oldest supported PostgreSQL, which the distribution no longer has.
-install_other_postgres_versions() {
-  install_postgres "$postgres13_version"
-  install_postgres "$postgres18_version"
+# install_once NAME VERSION FUNCTION [ARGUMENT]...: has FUNCTION create the directory $tools/NAME, which it gets as `home`,
+# unless it has already done that for VERSION.
+install_once() {
+  local home=$tools/$1
+  [ "$2" != "$(cat "$home/complete" 2>/dev/null)" ] || return 0
+  say "installing $1"
+  rm -rf "$home"
+  mkdir -p "${home%/*}"
+  "${@:3}"
+  chmod -R a+rX "$home"
+  chmod a+rx "$tools"
+  printf '%s\n' "$2" >"$home/complete"
 }
 
-# install_postgres VERSION: fetches that server with its client programs, and exports a variable such as OUTBOX_TEST_POSTGRES13_BIN.
-install_postgres() {
-  local variable=OUTBOX_TEST_POSTGRES${1%%.*}_BIN home=$tools/postgres-$1
-  [ -z "${!variable:-}" ] || return 0
-  if [ ! -e "$home/complete" ]; then
-    say "fetching PostgreSQL $1"
-    rm -rf "$home"
-    micromamba create -q -y -p "$home" --override-channels -c conda-forge "postgresql=$1" ||
-      die "cannot fetch PostgreSQL $1: install micromamba, or set $variable to the directory of that version's initdb and pg_dump"
-    chmod -R a+rX "$tools"
-    touch "$home/complete"
-  fi
-  export "$variable=$home/bin"
+create_conda_environment() {
+  command -v micromamba >/dev/null || die "cannot fetch $*: install micromamba (https://mamba.readthedocs.io)"
+  micromamba create -q -y -p "$home" --override-channels -c conda-forge "$@"
 }
 
-# Debian has MariaDB, but not MySQL.
-mysql_home=$tools/mysql-${mysql_version%.*}
+create_python_environment() { python3 -m venv "$home"; "$home/bin/pip" install -q --disable-pip-version-check -r "$1"; }
+copy_jars() { mvn -q -B -f "$1" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$home/libs"; }
 
-install_mysql() {
-  [ "$mysql_version" != "$(cat "$mysql_home/complete" 2>/dev/null)" ] || return 0
-  say "fetching MySQL $mysql_version"
-  rm -rf "$mysql_home"
-  micromamba create -q -y -p "$mysql_home" --override-channels -c conda-forge mysql-{server,client}="$mysql_version"
-  echo "$mysql_version" >"$mysql_home/complete"
+# create_node_project FILE...: installs the dependencies of the package.json among the files.
+create_node_project() {
+  local command=install
+  install -D -m 644 -t "$home" "$@"
+  [ ! -e "$home/package-lock.json" ] || command=ci
+  npm $command --prefix "$home" --no-audit --no-fund --ignore-scripts --loglevel error
 }
 
-# Without micromamba, the Litestream test uses the program on the PATH, or is skipped.
-install_litestream() {
-  if [ -n "${OUTBOX_TEST_LITESTREAM:-}" ] || ! command -v micromamba >/dev/null; then return 0; fi
-  local home=$tools/litestream-$litestream_version
-  if [ ! -x "$home/bin/litestream" ]; then
-    say "fetching Litestream $litestream_version"
-    rm -rf "$home"
-    micromamba create -q -y -p "$home" --override-channels -c conda-forge "litestream=$litestream_version" || return 0
-  fi
-  export OUTBOX_TEST_LITESTREAM=$home/bin/litestream
-}
+# Each of these installs $tools/NAME, from packages of conda-forge, a requirements.txt or a pom.xml.
+install_conda() { install_once "$1" "${*:2}" create_conda_environment "${@:2}"; }
+install_requirements() { install_once "$1" "$(python3 --version; cat "$2")" create_python_environment "$2"; }
+install_jars() { install_once "$1" "$(cat "$2")" copy_jars "$2"; }
 
-# Without micromamba, this compiles mdBook, which takes a few minutes.
-install_mdbook() {
-  local home=$tools/mdbook-$mdbook_version
-  if [ ! -x "$home/bin/mdbook" ]; then
-    rm -rf "$home"
-    { command -v micromamba >/dev/null && micromamba create -q -y -p "$home" --override-channels -c conda-forge "mdbook=$mdbook_version"; } ||
-      cargo install "mdbook@$mdbook_version" --locked --debug --no-default-features --features search --root "$home"
-  fi
-  PATH=$home/bin:$PATH
-}
-
-# Without micromamba, this compiles actionlint with Go.
-install_actionlint() {
-  local home=$tools/actionlint-$actionlint_version
-  if [ ! -x "$home/bin/actionlint" ]; then
-    rm -rf "$home"
-    { command -v micromamba >/dev/null && micromamba create -q -y -p "$home" --override-channels -c conda-forge "actionlint=$actionlint_version"; } ||
-      GOBIN=$home/bin go install "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint_version"
-  fi
-  PATH=$home/bin:$PATH
-}
-
-# The programs of scripts/publish, except skopeo. Trusted publishing needs npm 11.5.1 or later, which this Node includes.
-install_publish_tools() {
-  local home=$tools/publish wanted=(gh=2.102.0 kubernetes-helm=4.2.0 nodejs=26.10.0 python=3.15.1 uv=0.12.21)
-  if [ "${wanted[*]}" != "$(cat "$home/complete" 2>/dev/null)" ]; then
-    rm -rf "$home"
-    micromamba create -q -y -p "$home" --override-channels -c conda-forge "${wanted[@]}"
-    echo "${wanted[*]}" >"$home/complete"
-  fi
-  PATH=$home/bin:$PATH
-}
+# install_programs NAME PACKAGE...: works like install_conda, and puts the programs on PATH.
+install_programs() { install_conda "$@"; PATH=$tools/$1/bin:$PATH; }
 
 # install_runtime PACKAGE VERSION PROGRAM: fetches a package from conda-forge, unless PROGRAM has that version or a later one.
 install_runtime() {
-  local home=$tools/$1-$2 installed
+  local installed
   installed=$("$3" --version 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | sed -n 1p) || true
-  if printf '%s\n' "$2" "${installed:-0}" | sort -CV; then return 0; fi
-  if [ ! -e "$home/complete" ]; then
-    command -v micromamba >/dev/null || die "$3 must have version $2 or later: install it, or install micromamba to have it fetched"
-    say "fetching $1 $2"
-    rm -rf "$home"
-    micromamba create -q -y -p "$home" --override-channels -c conda-forge "$1>=$2"
-    touch "$home/complete"
-  fi
-  PATH=$home/bin:$PATH
+  printf '%s\n' "$2" "${installed:-0}" | sort -CV || install_programs "$1" "$1>=$2"
 }
 
 install_java() { install_runtime openjdk 25 javac; }
 install_node() { install_runtime nodejs 26.1 node; }
 install_python() { install_runtime python 3.15 python3; }
+install_mdbook() { install_programs mdbook "mdbook=$mdbook_version"; }
+install_actionlint() { install_programs actionlint "actionlint=$actionlint_version"; }
+install_litestream() { install_programs litestream "litestream=$litestream_version"; }
+install_mysql() { install_conda mysql "mysql-server=$mysql_version" "mysql-client=$mysql_version"; }
 
-# The linters, compilers and Python drivers of scripts/check-clients.
-install_client_tools() {
-  local home=$client_tools/python wanted
-  install_node
-  install_python
-  # pip compiles mysqlclient.
-  { hash cc && pkg-config --exists libmariadb; } 2>/dev/null || apt_install build-essential pkg-config libmariadb-dev
-  wanted=$(python3 --version; cat clients/tests/requirements.txt)
-  if [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ]; then
-    say "fetching the tools for the Python client"
-    rm -rf "$home"
-    python3 -m venv "$home"
-    "$home/bin/pip" install -q --disable-pip-version-check -r clients/tests/requirements.txt
-    printf '%s\n' "$wanted" >"$home/complete"
-  fi
-  home=$client_tools/node
-  wanted=$(cat clients/typescript/package{,-lock}.json)
-  if [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ]; then
-    say "fetching the tools for the TypeScript client"
-    rm -rf "$home"
-    mkdir -p "$home"
-    cp clients/typescript/package{,-lock}.json "$home"
-    npm ci --prefix "$home" --no-audit --no-fund --ignore-scripts
-    printf '%s\n' "$wanted" >"$home/complete"
-  fi
-}
+# The programs of scripts/publish, except skopeo. Trusted publishing needs npm 11.5.1 or later, which this Node includes.
+install_publish_tools() { install_programs publish gh=2.102.0 kubernetes-helm=4.2.0 nodejs=26.10.0 python=3.15.1 uv=0.12.21; }
 
-# Clients of other libraries: they read back what the relay has delivered.
-install_clients() {
-  local home=$tools/clients wanted=tests/consume/requirements.txt
-  if ! cmp -s "$wanted" "$home/complete"; then
-    say "fetching broker clients"
-    rm -rf "$home"
-    mkdir -p "$tools"
-    python3 -m venv "$home"
-    "$home/bin/pip" install -q --disable-pip-version-check -r "$wanted"
-    chmod -R a+rX "$home"
-    cp "$wanted" "$home/complete"
-  fi
-  export OUTBOX_TEST_PYTHON=$home/bin/python
-}
-
-# install_jars SERVER VARIABLE: fetches the Maven artifacts in tests/SERVER/pom.xml, and exports their directory.
-install_jars() {
-  [ -z "${!2:-}" ] || return 0
-  local home=$tools/$1 pom=tests/$1/pom.xml
-  if ! cmp -s "$pom" "$home/complete"; then
-    say "fetching what $pom names"
-    rm -rf "$home"
-    mkdir -p "$home"
-    mvn -q -B -f "$pom" dependency:copy-dependencies -DoutputDirectory="$home/libs"
-    chmod -R a+rX "$home"
-    cp "$pom" "$home/complete"
-  fi
-  export "$2=$home/libs"
+# The oldest supported PostgreSQL, and the newest.
+install_postgres_versions() {
+  install_conda postgres-13 "postgresql=$postgres13_version"
+  install_conda postgres-18 "postgresql=$postgres18_version"
+  export OUTBOX_TEST_POSTGRES13_BIN=$tools/postgres-13/bin
 }
 
 # Debian 12 has Go 1.19, which cannot switch to another toolchain by itself.
 # It can still download and verify one, because the Go project publishes its toolchains as modules.
 install_go() {
   if printf 'go%s\n%s\n' "${go_version%.*}" "$(go env GOVERSION)" | sort -CV; then return 0; fi
-  local home=$tools/go-$go_version module
+  local module
   module=golang.org/toolchain@v0.0.1-go$go_version.linux-$(go env GOHOSTARCH)
-  if [ ! -e "$home/complete" ]; then
-    say "fetching Go $go_version"
-    GOMODCACHE=$home go mod download -modcacherw "$module" || die "cannot fetch Go: install version ${go_version%.*} or newer"
-    chmod -R a+x "$home/$module/"{bin,pkg/tool}
-    touch "$home/complete"
-  fi
+  install_once go "$go_version" download_go "$module"
   unset GOROOT
-  PATH=$home/$module/bin:$PATH
+  PATH=$tools/go/$module/bin:$PATH
 }
+
+download_go() { GOMODCACHE=$home go mod download -modcacherw "$1"; chmod -R a+x "$home/$1/"{bin,pkg/tool}; }
 
 # Staticcheck reads the compiler's output, so each version of Go needs its own build.
 install_staticcheck() {
-  local home
-  home=$tools/staticcheck-$staticcheck_version-$(go env GOVERSION)
-  if [ ! -x "$home/staticcheck" ]; then
-    say "building Staticcheck $staticcheck_version"
-    GOBIN=$home GOGC=400 go install -gcflags='-N -l -dwarf=false' -ldflags=-s "honnef.co/go/tools/cmd/staticcheck@v$staticcheck_version"
-  fi
-  PATH=$home:$PATH
+  install_once staticcheck "$staticcheck_version $(go env GOVERSION)" build_staticcheck
+  PATH=$tools/staticcheck:$PATH
+}
+
+build_staticcheck() {
+  GOBIN=$home GOGC=400 go install -gcflags='-N -l -dwarf=false' -ldflags=-s "honnef.co/go/tools/cmd/staticcheck@v$staticcheck_version"
+}
+
+# Clients of other libraries, which read back what the relay has delivered.
+install_consumers() {
+  install_python
+  install_requirements consumers tests/consume/requirements.txt
+  export OUTBOX_TEST_PYTHON=$tools/consumers/bin/python
+}
+
+install_broker_tools() {
+  install_consumers
+  install_java
+  install_go
+  install_jars kafka tests/kafka/pom.xml
+  install_jars elasticmq tests/elasticmq/pom.xml
+  export OUTBOX_TEST_KAFKA_LIBS=$tools/kafka/libs OUTBOX_TEST_ELASTICMQ_LIBS=$tools/elasticmq/libs OUTBOX_TEST_PUBSUB_BIN=$tools/pubsub/server
+  pubsub_go build -ldflags=-s -o "$OUTBOX_TEST_PUBSUB_BIN"
 }
 
 # pubsub_go COMMAND [ARGUMENT]...: runs Go in tests/pubsub. Its 500 packages compile faster without optimization.
 pubsub_go() { CGO_ENABLED=0 GOGC=400 go "$1" -C tests/pubsub -buildvcs=false -gcflags='all=-N -l -dwarf=false' "${@:2}" .; }
 
-install_pubsub_server() {
-  export OUTBOX_TEST_PUBSUB_BIN=$tools/pubsub/server
-  say "building tests/pubsub"
-  pubsub_go build -ldflags=-s -o "$OUTBOX_TEST_PUBSUB_BIN"
+# The linters, compilers and Python drivers of the clients.
+install_client_tools() {
+  local lock=(clients/typescript/package{,-lock}.json)
+  install_node
+  install_python
+  # pip compiles mysqlclient.
+  require_packages build-essential pkg-config libmariadb-dev
+  install_requirements client-tools/python clients/tests/requirements.txt
+  install_once client-tools/node "$(cat "${lock[@]}")" create_node_project "${lock[@]}"
 }
 
-lint_pubsub_server() {
-  "$(go env GOROOT)/bin/gofmt" -d tests/pubsub | diff /dev/null - || die "run gofmt -w tests/pubsub"
-  pubsub_go vet
-}
-
-# The programs of examples/writers, which write to the outbox from other languages, ready to be run.
+# install_writers DIRECTORY...: makes the programs in these directories of examples/writers ready to run.
 install_writers() {
+  local name sources
   export OUTBOX_TEST_WRITERS=$tools/writers
-  mkdir -p "$OUTBOX_TEST_WRITERS"
-  install_python_writers python
-  install_python_writers orm/python
-  install_java_writer java
-  install_java_writer orm/java
-  install_node_writers || without_writers Node "$(node --version 2>&1 | head -n 1)"
-  install_node_orms || without_writers "Node ORM" "$(node --version 2>&1 | head -n 1)"
-  install_go_writer go || without_writers Go "$(go version 2>&1 | head -n 1)"
-  install_go_writer orm/go || without_writers GORM "$(go version 2>&1 | head -n 1)"
+  for name; do
+    sources=examples/writers/$name
+    case $name in
+      *python) install_python; install_requirements "writers/$name" "$sources/requirements.txt" ;;
+      *java)
+        install_java
+        install_jars "writers/$name" "$sources/pom.xml"
+        rm -rf "$OUTBOX_TEST_WRITERS/$name/classes"
+        javac -cp "$OUTBOX_TEST_WRITERS/$name/libs/*" -d "$OUTBOX_TEST_WRITERS/$name/classes" "$sources/src/main/java/"*.java
+        ;;
+      *node)
+        install_node
+        install_once "writers/$name" "$(node --version; find "$sources" -maxdepth 1 -name '*.prisma' -exec cat {} +; cat "$sources/package.json")" \
+          create_node_writers "$sources"
+        rm -f "$OUTBOX_TEST_WRITERS/$name/"*.mjs
+        cp "$sources/"*.mjs "$OUTBOX_TEST_WRITERS/$name"
+        ;;
+      *go)
+        install_go
+        # Linking the system's SQLite avoids a minute of compiling.
+        GOGC=400 go build -C "$sources" -buildvcs=false -tags libsqlite3 -o "$OUTBOX_TEST_WRITERS/$name/writer" .
+        ;;
+    esac
+  done
 }
 
-without_writers() { printf '\n!! The %s programs of examples/writers cannot be made (%s): their tests are skipped.\n\n' "$1" "$2" >&2; }
-
-install_python_writers() {
-  local home=$OUTBOX_TEST_WRITERS/$1 wanted=examples/writers/$1/requirements.txt
-  ! cmp -s "$wanted" "$home/complete" || return 0
-  say "fetching what $wanted names"
-  rm -rf "$home"
-  python3 -m venv "$home"
-  "$home/bin/pip" install -q --disable-pip-version-check -r "$wanted"
-  cp "$wanted" "$home/complete"
-}
-
-install_java_writer() {
-  local home=$OUTBOX_TEST_WRITERS/$1 pom=examples/writers/$1/pom.xml
-  if ! cmp -s "$pom" "$home/complete"; then
-    say "fetching what $pom names"
-    rm -rf "$home"
-    mvn -q -B -f "$pom" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$home/libs"
-    cp "$pom" "$home/complete"
-  fi
-  javac -cp "$home/libs/*" -d "$home/classes" "examples/writers/$1/src/main/java/"*.java
-}
-
-install_node_writers() {
-  local home=$OUTBOX_TEST_WRITERS/node wanted
-  hash node npm 2>/dev/null || { rm -rf "$home"; return 1; }
-  wanted=$(node --version; cat examples/writers/node/package.json)
-  if [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ]; then
-    say "fetching pg and better-sqlite3"
-    rm -rf "$home"
-    mkdir -p "$home"
-    cp examples/writers/node/package.json "$home"
-    npm install --prefix "$home" --no-audit --no-fund --no-package-lock --ignore-scripts || { rm -rf "$home"; return 1; }
-    printf '%s\n' "$wanted" >"$home/complete"
-  fi
-  cp examples/writers/node/*.mjs "$home"
-}
-
-install_node_orms() {
-  local home=$OUTBOX_TEST_WRITERS/orm/node sources=examples/writers/orm/node wanted
-  hash node npm 2>/dev/null || { rm -rf "$home"; return 1; }
-  wanted=$(node --version; cat "$sources/package.json" "$sources/schema.prisma")
-  if [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ]; then
-    say "fetching what $sources/package.json names"
-    rm -rf "$home"
-    mkdir -p "$home"
-    cp "$sources/"{package.json,schema.prisma} "$home"
-    npm install --prefix "$home" --no-audit --no-fund --no-package-lock --ignore-scripts || { rm -rf "$home"; return 1; }
-    # Where this fails so does Prisma's test.
-    if generate_prisma_client "$home"; then printf '%s\n' "$wanted" >"$home/complete"; fi
-  fi
-  cp "$sources/"*.mjs "$home"
+create_node_writers() {
+  create_node_project "$1/package.json"
+  [ ! -e "$1/schema.prisma" ] || generate_prisma_client "$1/schema.prisma"
 }
 
 # The other libraries of the TypeScript client's tests. They are installed below the ORMs, where Node finds those too.
 install_node_libraries() {
-  local orms=$OUTBOX_TEST_WRITERS/orm/node sources=clients/typescript/tests/libraries wanted
-  local home=$orms/libraries
-  wanted=$(cat "$sources/"{package.json,*.prisma})
-  [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ] || return 0
-  say "fetching what $sources/package.json names"
-  rm -rf "$home"
-  mkdir -p "$home"
-  cp "$sources/"{package.json,*.prisma} "$home"
-  npm install --prefix "$home" --no-audit --no-fund --no-package-lock --ignore-scripts --loglevel error
-  # Prisma's adapter depends on better-sqlite3 12, which has no binary in its package. Without it, Node finds that of the ORMs.
-  rm -r "$home/node_modules/better-sqlite3"
-  generate_prisma_client "$home" >/dev/null
-  generate_prisma_client "$home" --schema mysql.prisma >/dev/null
-  # Sequelize needs sqlite3. Linking it to the system's SQLite avoids most of its compile time.
-  use_installed_node_headers
-  (cd "$home/node_modules/sqlite3" && CXXFLAGS='-O0 -g0' ../.bin/node-gyp rebuild --sqlite=/usr) >"$home/build.log" 2>&1 ||
-    die "cannot compile the npm package sqlite3: see $home/build.log"
-  ln -sfn "$home/node_modules/sqlite3" "$orms/node_modules/sqlite3"
-  printf '%s\n' "$wanted" >"$home/complete"
+  install_writers orm/node
+  install_once writers/orm/node/libraries "$(cat clients/typescript/tests/libraries/{package.json,*.prisma})" create_node_libraries
 }
 
-# Where the headers of Node are installed they need not be fetched.
-use_installed_node_headers() {
-  local prefix
+create_node_libraries() {
+  local schema prefix
+  create_node_project clients/typescript/tests/libraries/package.json
+  # Prisma's adapter depends on better-sqlite3 12, which has no binary in its package. Without it, Node finds that of the ORMs.
+  rm -r "$home/node_modules/better-sqlite3"
+  for schema in clients/typescript/tests/libraries/*.prisma; do generate_prisma_client "$schema"; done
+  # Sequelize needs sqlite3. Linking it to the system's SQLite avoids most of its compile time, and Node's headers need no download.
   prefix=$(node -p 'path.resolve(process.execPath, "../..")')
   if [ -e "$prefix/include/node/node.h" ]; then export npm_config_nodedir=$prefix; fi
+  (cd "$home/node_modules/sqlite3" && CXXFLAGS='-O0 -g0' ../.bin/node-gyp rebuild --sqlite=/usr) >"$home/build.log" 2>&1 ||
+    die "cannot compile the npm package sqlite3: see $home/build.log"
+  ln -sfn "$home/node_modules/sqlite3" "$home/../node_modules/sqlite3"
 }
 
 # Given an engine, Prisma does not fetch its own, which comes from outside the registry and is not needed for this.
 generate_prisma_client() {
-  (cd "$1" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) \
-    "$OUTBOX_TEST_WRITERS/orm/node/node_modules/.bin/prisma" generate "${@:2}")
-}
-
-# SQLite is linked where its headers are, for compiling it takes longer than all the rest.
-install_go_writer() {
-  local home=$OUTBOX_TEST_WRITERS/$1 tags=()
-  rm -rf "$home"
-  command -v go >/dev/null || return 1
-  if [ -e /usr/include/sqlite3.h ]; then tags=(-tags libsqlite3); fi
-  say "building examples/writers/$1"
-  go build -C "examples/writers/$1" "${tags[@]}" -o "$home/writer" .
+  cp "$1" "$home"
+  CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) \
+    env -C "$home" "$OUTBOX_TEST_WRITERS/orm/node/node_modules/.bin/prisma" generate --schema "${1##*/}" >/dev/null
 }

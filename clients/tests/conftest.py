@@ -17,6 +17,22 @@ from sources import MySqlSource, PostgresSource, SqliteSource
 SCHEMA = 'My "Out:box" %s ? $1'
 
 
+def pytest_configure(config):
+    for suite in ["workers", "libraries", "guides", "basics"]:
+        config.addinivalue_line("markers", f"{suite}: a suite of scripts/check-clients")
+
+
+def pytest_itemcollected(item):
+    """Puts each test into one suite, by the name of its file."""
+    name = item.path.stem
+    if name.startswith("test_worker_"):
+        item.add_marker("workers")
+    elif name.endswith(("_example", "_guides", "_installation", "_readme")):
+        item.add_marker("guides")
+    else:
+        item.add_marker("libraries")
+
+
 @pytest.fixture(scope="session")
 def session_postgres():
     with postgres_server() as url:

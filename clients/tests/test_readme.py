@@ -8,6 +8,8 @@ import subprocess
 import sys
 from contextlib import closing
 
+import pytest
+
 from processes import TIMEOUT
 from servers import RELAY_ENVIRONMENT, ROOT
 from sources import MySqlSource
@@ -33,10 +35,18 @@ def run_first_example(language, directory, start, program, environment=ENVIRONME
         assert conn.execute("SELECT status FROM outbox_tasks").fetchall() == [("PUBLISHED",)]
 
 
+@pytest.mark.basics
 def test_the_readme_example_runs(language, node_app, tmp_path, start):
     if language == "typescript":
         (tmp_path / "node_modules").symlink_to(node_app / "node_modules")
     run_first_example(language, tmp_path, start, [sys.executable if language == "python" else "node"])
+
+
+def test_the_python_client_runs_from_its_source_tree(tmp_path, start):
+    (tmp_path / "outbox").symlink_to(os.environ["OUTBOX_BIN"])
+    # The option -S hides the installed packages, so the binary comes from PATH.
+    environment = ENVIRONMENT | {"PYTHONPATH": str(ROOT / "clients/python/src"), "PATH": str(tmp_path)}
+    run_first_example("python", tmp_path, start, [sys.executable, "-BS"], environment)
 
 
 def test_the_python_readme_delivers_an_event_with_a_relay_and_with_a_worker(tmp_path, start):

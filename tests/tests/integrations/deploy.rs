@@ -107,7 +107,7 @@ fn the_relay_accepts_the_configuration_that_compose_mounts() -> Result<()> {
 }
 
 #[test]
-fn the_image_is_built_with_the_toolchain_of_the_workspace() -> Result<()> {
+fn the_image_and_the_workflows_use_the_toolchain_of_the_workspace() -> Result<()> {
     let toolchain = fs::read_to_string(deploy("../rust-toolchain.toml"))?;
     let channel = toolchain.split('"').nth(1).context("no channel in rust-toolchain.toml")?;
     let dockerfile = fs::read_to_string(deploy("docker/Dockerfile"))?;
@@ -115,6 +115,13 @@ fn the_image_is_built_with_the_toolchain_of_the_workspace() -> Result<()> {
         dockerfile.contains(&format!("ARG RUST={channel}\n")),
         "the Dockerfile does not use Rust {channel}"
     );
+    for name in ["long", "release", "test"] {
+        let workflow = fs::read_to_string(deploy(&format!("../.github/workflows/{name}.yml")))?;
+        ensure!(
+            workflow.contains(&format!("image: rust:{channel}-")),
+            "{name}.yml does not use Rust {channel}"
+        );
+    }
     Ok(())
 }
 

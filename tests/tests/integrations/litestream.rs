@@ -17,11 +17,7 @@ const LOST: usize = 30;
 const UNSETTLED: &str = "SELECT id FROM outbox_tasks WHERE settled_at IS NULL";
 
 fn find_litestream() -> Option<PathBuf> {
-    env::var_os("OUTBOX_TEST_LITESTREAM").map(PathBuf::from).or_else(|| {
-        env::split_paths(&env::var_os("PATH")?)
-            .map(|path| path.join("litestream"))
-            .find(|path| path.is_file())
-    })
+    env::split_paths(&env::var_os("PATH")?).map(|path| path.join("litestream")).find(|path| path.is_file())
 }
 
 /// The recipe, with its paths moved into a temporary directory.
@@ -113,7 +109,7 @@ impl Host {
 #[test]
 fn restored_events_are_delivered_and_no_seq_is_reused() -> Result<()> {
     let Some(program) = find_litestream() else {
-        outbox_tests::skip("litestream is not in PATH, and OUTBOX_TEST_LITESTREAM is not set");
+        outbox_tests::skip("litestream is not in PATH: scripts/test integrations installs it");
         return Ok(());
     };
     let host = Host::new(&program)?;

@@ -13,7 +13,6 @@ mod clock_steps;
 mod commit_order;
 mod connections;
 mod contention;
-mod contract;
 mod copies;
 mod dead_letter_list;
 mod dumps;

@@ -87,7 +87,7 @@ fn every_shell_passes_values_unchanged() {
     let commands: Vec<String> = values.iter().map(command).collect();
     let posix = r#"outbox() { printf '%s\t' "$@"; echo; }"#;
     let fish = r"function outbox; printf '%s\t' $argv; echo; end";
-    // `scripts/test --full` adds zsh and fish.
+    // `scripts/test` adds zsh and fish.
     for shell in std::env::var("OUTBOX_TEST_SHELLS").as_deref().unwrap_or("sh bash").split(' ') {
         let stub = if shell == "fish" { fish } else { posix };
         std::fs::write(directory.path().join("script"), format!("{stub}\n{}\n", commands.join("\n")))

@@ -29,7 +29,6 @@ mod logs;
 #[cfg(feature = "http")]
 mod misconfigured;
 mod operate;
-mod quickstart;
 mod retry;
 mod running;
 mod sandbox;

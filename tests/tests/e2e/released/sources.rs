@@ -1,4 +1,4 @@
-//! Checks the saved SQLite sources after an upgrade. The integrations check those on MySQL and PostgreSQL.
+//! Checks the saved SQLite sources after an upgrade. The suite `sources` checks those on MySQL and PostgreSQL.
 
 use anyhow::{Context, Result};
 use outbox_tests::fixture::{Database, Engine, on_both_engines};

@@ -1,18 +1,18 @@
-//! Soak tests for each kind of source. The integrations run the same scenario briefly, with a fixed seed.
+//! Soak tests for each kind of source. The suite `sources` runs the same scenario briefly, with a fixed seed.
 
-#[path = "../../integrations/sources/chaos.rs"]
+#[path = "../../sources/chaos.rs"]
 mod chaos;
-#[allow(dead_code, reason = "the integrations use the rest")]
-#[path = "../../integrations/sources/kinds.rs"]
+#[allow(dead_code, reason = "the suite `sources` uses the rest")]
+#[path = "../../sources/kinds.rs"]
 mod kinds;
 mod postgres;
-#[allow(dead_code, reason = "the integrations use the rest")]
-#[path = "../../integrations/sources/servers.rs"]
+#[allow(dead_code, reason = "the suite `sources` uses the rest")]
+#[path = "../../sources/servers.rs"]
 mod servers;
-#[allow(dead_code, reason = "the integrations use the rest")]
-#[path = "../../integrations/sources/setup.rs"]
+#[allow(dead_code, reason = "the suite `sources` uses the rest")]
+#[path = "../../sources/setup.rs"]
 mod setup;
-#[path = "../../integrations/sources/writers.rs"]
+#[path = "../../sources/writers.rs"]
 mod writers;
 
 use anyhow::Result;

@@ -1,4 +1,4 @@
-//! Tests what holds for `once`, `first_of` and `SeqGuard` on every database. The binary `integrations` includes this file and
+//! Tests what holds for `once`, `first_of` and `SeqGuard` on every database. The binary `sources` includes this file and
 //! `batches.rs` for MySQL, with a module `client` of its own.
 
 use processed_events::Arrival::{self, InOrder, OutOfOrder};

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 
 use super::driver::{Console, check_layout, texts};
 
-const SOURCE_SCRIPT: &str = include_str!("../../../../migrations/sqlite-source/0002_source.sql");
+const SOURCE_SCRIPT: &str = include_str!("../../../migrations/sqlite-source/0002_source.sql");
 const JOB_QUEUES: &str = "[queues.busy]\nworkers = true\nlease = \"1h\"\n[queues.slow]\nworkers = true\n[queues.mail]\nworkers = true\nmax_retries = 0\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,8 @@
 //! Follows events from `outbox-schema` through a relay, with the code of `docs/rust.md`.
 
-#[path = "../../../../../examples/writers/rust/mysql_consumer.rs"]
+#[path = "../../../../examples/writers/rust/mysql_consumer.rs"]
 mod billing;
-#[path = "../../../../../examples/writers/rust/mysql_producer.rs"]
+#[path = "../../../../examples/writers/rust/mysql_producer.rs"]
 mod shop;
 
 use std::sync::{Arc, Mutex};
@@ -19,9 +19,9 @@ use processed_events::EventMeta;
 use sqlx::MySqlPool;
 use tokio::net::TcpListener;
 
-use crate::sources::setup::Setup;
+use crate::setup::Setup;
 
-const ORDERS: &str = include_str!("../../../../../examples/writers/orders-mysql.sql");
+const ORDERS: &str = include_str!("../../../../examples/writers/orders-mysql.sql");
 
 /// Serves the consumer. Its first response is an error although it has committed, so the relay sends that event again.
 async fn serve(listener: TcpListener, pool: MySqlPool, received: Arc<Mutex<Vec<EventMeta>>>) -> Result<()> {

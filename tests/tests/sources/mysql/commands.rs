@@ -10,8 +10,8 @@ use outbox_tests::postgres;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::sources::kinds::Kind;
-use crate::sources::setup::{PASSWORD, Setup, exits, start_in, stop, until};
+use crate::kinds::Kind;
+use crate::setup::{PASSWORD, Setup, exits, start_in, stop, until};
 
 /// Runs statements with the server's command-line client.
 fn run_client(server: &MySql, database: &str, sql: &str) -> Result<()> {

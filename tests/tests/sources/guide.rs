@@ -15,8 +15,8 @@ use sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-const PAGE: &str = include_str!("../../../../docs/sources.md");
-const ORDERS: &str = include_str!("../../../../examples/writers/orders-mysql.sql");
+const PAGE: &str = include_str!("../../../docs/sources.md");
+const ORDERS: &str = include_str!("../../../examples/writers/orders-mysql.sql");
 
 /// Returns the code blocks of the section, which must have `N` of them.
 fn blocks<const N: usize>(heading: &str) -> Result<[&'static str; N]> {

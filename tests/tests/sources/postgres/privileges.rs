@@ -5,8 +5,8 @@ use outbox_tests::fixture::Engine;
 use outbox_tests::postgres;
 use uuid::Uuid;
 
-use crate::sources::kinds::{Kind, Session};
-use crate::sources::setup::{Setup, stop};
+use crate::kinds::{Kind, Session};
+use crate::setup::{Setup, stop};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_least_privileges_suffice_and_check_reports_each_missing_one() -> Result<()> {

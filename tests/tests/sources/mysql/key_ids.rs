@@ -7,10 +7,10 @@ use outbox_tests::mysql::{execute, shared};
 use sqlx::{Connection, MySqlConnection};
 use uuid::Uuid;
 
-use crate::sources::setup::Setup;
+use crate::setup::Setup;
 
-const VERSION_1: &str = include_str!("../../../../../migrations/mysql/0001_source.sql");
-const VERSION_2: &str = include_str!("../../../../../migrations/mysql/0002_source.sql");
+const VERSION_1: &str = include_str!("../../../../migrations/mysql/0001_source.sql");
+const VERSION_2: &str = include_str!("../../../../migrations/mysql/0002_source.sql");
 
 /// A key of `tests/vectors/enqueue.json`, and its id without an offset.
 const KEY: &str = "invoice:123:send-email";

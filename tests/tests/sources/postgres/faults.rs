@@ -6,10 +6,10 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::fixture::Engine;
 use outbox_tests::postgres::{self, Postgres};
 
-use crate::sources::chaos;
-use crate::sources::failover::switch_over_in_each_way;
-use crate::sources::kinds::{Kind, Session, on_each};
-use crate::sources::setup::{Setup, source_seq, until};
+use crate::chaos;
+use crate::failover::switch_over_in_each_way;
+use crate::kinds::{Kind, Session, on_each};
+use crate::setup::{Setup, source_seq, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn faults_cause_no_loss_or_reordering_with_or_without_pgbouncer() -> Result<()> {

@@ -5,10 +5,10 @@ use futures_util::future::try_join_all;
 use outbox_tests::fixture::Engine;
 use outbox_tests::postgres::Postgres;
 
-use crate::sources::cluster::Cluster;
-use crate::sources::kinds::Kind;
-use crate::sources::setup::Setup;
-use crate::sources::stalls::{Monitored, until_healthy};
+use crate::cluster::Cluster;
+use crate::kinds::Kind;
+use crate::setup::Setup;
+use crate::stalls::{Monitored, until_healthy};
 
 /// A change that keeps the relay from reading, the cause that is reported, and the repair. `RELAY` stands for the relay's role.
 const DAMAGES: &[[&str; 3]] = &[

@@ -14,7 +14,7 @@ use sqlx::{Connection, MySqlConnection, MySqlPool};
 use super::client::UNUSUAL_SESSION;
 use super::testing_round_trip::check_round_trip;
 
-const TABLES: &str = include_str!("../../../../../migrations/mysql/0002_source.sql");
+const TABLES: &str = include_str!("../../../../migrations/mysql/0002_source.sql");
 
 /// Creates a source. Returns a connection as `root`, and one whose user can only insert events.
 async fn source(server: &MySql) -> Result<(MySqlConnection, MySqlConnection)> {

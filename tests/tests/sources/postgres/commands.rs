@@ -9,8 +9,8 @@ use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::postgres::{self, psql, shared};
 use tempfile::TempDir;
 
-use crate::sources::kinds::{Kind, on_each};
-use crate::sources::setup::{Setup, exits, start_in};
+use crate::kinds::{Kind, on_each};
+use crate::setup::{Setup, exits, start_in};
 
 const MIGRATE: &[&str] = &["migrate", "up"];
 const STATUS: &[&str] = &["migrate", "status"];

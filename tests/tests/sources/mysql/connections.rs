@@ -11,8 +11,8 @@ use outbox_tests::mysql::{self, Flavor, MySql};
 use sqlx::AssertSqlSafe;
 use tempfile::TempDir;
 
-use crate::sources::kinds::Kind;
-use crate::sources::setup::{PASSWORD, Setup, stop, until};
+use crate::kinds::Kind;
+use crate::setup::{PASSWORD, Setup, stop, until};
 
 /// Connects to the source, and changes nothing.
 const CONNECT: &[&str] = &["migrate", "status"];
