@@ -34,7 +34,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     container:
-      image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      image: rust:1.100.1-bookworm
       # buildah and debootstrap need namespaces and mounts.
       options: --init --privileged
       # scripts/install-release-tools empties this directory to free disk space.

@@ -23,7 +23,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
-      image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      image: rust:1.100.1-bookworm
       # The tests leave orphaned processes, which the default PID 1 would never reap.
       options: --init
       # scripts/install-release-tools empties this directory to free disk space.
