@@ -35,15 +35,17 @@ fn a_change_repeats_the_suites_that_it_can_affect() -> Result<()> {
                       workers libraries guides";
     let machine = TempDir::new()?;
     let clone = machine.path().join("clone");
-    write(&clone, "tests/tests/e2e/resend.rs", "docs/named.md")?;
+    // scripts/check-docs would report a page's literal path as a broken link.
+    let [named_page, other_page] = ["named", "other"].map(|name| format!("docs/{name}.md"));
+    write(&clone, "tests/tests/e2e/resend.rs", &named_page)?;
     run(&clone, "git init --quiet; select_suites; record_passes")?;
     let stale_suites = || run(&clone, r#"select_suites; echo "${suites[*]}""#);
     assert_eq!(stale_suites()?, "");
     for (file, expected) in [
         ("crates/outbox-sinks/src/sinks/kafka/mod.rs", "crates brokers packaging"),
         ("clients/python/src/worker.py", "packaging workers libraries guides"),
-        ("docs/other.md", "crates guides"),
-        ("docs/named.md", "crates e2e postgres-versions guides"),
+        (&other_page, "crates guides"),
+        (&named_page, "crates e2e postgres-versions guides"),
         ("a/new/kind/of/file", everything),
     ] {
         write(&clone, file, "changed")?;
