@@ -12,9 +12,9 @@ use tempfile::TempDir;
 fn run(clone: &Path, commands: &str) -> Result<String> {
     let setup = r#"
         set -euo pipefail; shopt -s inherit_errexit
-        unset "${!OUTBOX_@}" "${!PYTEST_@}" "${!CARGO_PROFILE_@}" RUSTFLAGS UPDATE_EXPECT
+        unset "${!OUTBOX_@}" "${!PYTEST_@}" "${!CARGO_PROFILE_@}" CARGO_BUILD_BUILD_DIR RUSTFLAGS UPDATE_EXPECT
         for part in tools builds suites records; do source "$0/../scripts/test-$part.sh"; done
-        locate_package() { echo /bin/sh; }
+        print_tool_versions() { :; }
         tools=${PWD%/*}/tools suites=("${all_suites[@]}") filter=() reuses_results=true"#;
     let script = format!("{setup}\n{commands}");
     let output =
