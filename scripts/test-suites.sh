@@ -87,7 +87,7 @@ run_features() { if [ -n "${background[features]:-}" ]; then wait_for_background
 
 check_features() {
   remove_other_clones_code "$tools/builds/features" &&
-    CARGO_TARGET_DIR=$tools/builds/features CARGO_BUILD_BUILD_DIR=$tools/builds/features scripts/check-features
+    CARGO_TARGET_DIR=$tools/builds CARGO_BUILD_BUILD_DIR=$tools/builds/features scripts/check-features
 }
 
 run_postgres-versions() {
